@@ -23,7 +23,7 @@ use kvorum_types::Timestamp;
 
 use crate::backup::setup::read_recovery_key;
 use crate::output::escape::escape_for_terminal;
-use crate::output::progress::{Progress, Unit};
+use crate::output::progress::{Progress, Unit, warn};
 use crate::output::time::parse_time;
 use crate::setting_flags::{SettingFlags, save_for_later_starts};
 use crate::{confirm, init, print, read_settings, service, set_aside};
@@ -195,7 +195,8 @@ impl RestoreArgs {
         if is_backup_target(from)? {
             let key =
                 key.context("specify the file from `kvorum backup setup` with --recovery-key")?;
-            let prepared = PreparedRestore::open(from, key, self.timeline, self.point())?;
+            let (timeline, point) = (self.timeline, self.point());
+            let prepared = PreparedRestore::open_with_warnings(from, key, timeline, point, warn)?;
             print(&describe_plan(&prepared));
             return Ok(Some(prepared));
         }
@@ -337,7 +338,7 @@ pub(crate) fn create_first_member(
     let settings = read_settings(flags)?;
     let output = create(&settings)?;
     Ok(format!(
-        "{output}This is a new cluster: if a majority of the original one runs, both accept writes.\n\
+        "{output}This is a new cluster: keep the members of the original one stopped, or both may accept writes.\n\
          Start this member with the same settings, then add the others:\n{}",
         instructions(&settings)
     ))

@@ -5,10 +5,11 @@ use std::ops::{ControlFlow, Range};
 use std::path::Path;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use kvorum_member::StateRows;
 use kvorum_pki::recovery_key::BackupKey;
 
-use crate::backup_target::{BackupTarget, NameRange, SITE_PREFIX, TargetError};
+use crate::backup_target::{BackupTarget, NameRange, TargetError};
 use crate::catalog::{Catalog, CatalogSummary, RestorablePoint, Timeline};
 use crate::format::{
     BackupFile, ChangeLog, DecryptionKeys, Digest, Entry, EntryKind, PrivateKey, TimelineId,
@@ -144,7 +145,11 @@ impl Site {
                     cause: object_store::Error::NotFound { .. },
                     ..
                 }) => continue,
-                rows => rows?,
+                Err(error) => {
+                    self.folder.tolerate(error)?;
+                    continue;
+                }
+                Ok(rows) => rows,
             };
 
             for (name, value) in rows {
@@ -176,12 +181,16 @@ impl Site {
     }
 
     async fn read(&self, entry: Entry) -> Result<Bytes, TargetError> {
+        self.open_content(entry, &self.folder.get(entry.content()).await?)
+    }
+
+    /// Authenticates and decrypts the content of a small file.
+    fn open_content(&self, entry: Entry, content: &Bytes) -> Result<Bytes, TargetError> {
         let file = entry.content();
-        let content = self.folder.get(file).await?;
-        if Digest::of(&content) != entry.digest {
+        if Digest::of(content) != entry.digest {
             return Err(TargetError::Altered(self.folder.location(file)));
         }
-        decrypt(&content, &self.readers).map_err(|cause| self.folder.encryption_error(file, cause))
+        decrypt(content, &self.readers).map_err(|cause| self.folder.encryption_error(file, cause))
     }
 
     /// Reads a state or a handover.
@@ -192,8 +201,26 @@ impl Site {
 
     /// Reads a change log.
     pub(crate) async fn changes(&self, entry: Entry) -> Result<ChangeLog, TargetError> {
+        self.decode_changes(entry, &self.folder.get(entry.content()).await?)
+    }
+
+    /// Downloads change logs concurrently, and decodes each when it is taken.
+    pub(crate) async fn changes_of<'a>(
+        &'a self,
+        entries: &'a [Entry],
+    ) -> impl Iterator<Item = Result<ChangeLog, TargetError>> + 'a {
+        let mut downloads = Vec::new();
+        for entry in entries {
+            downloads.push(self.folder.get(entry.content()));
+        }
+
+        let files = entries.iter().zip(join_all(downloads).await);
+        files.map(move |(entry, content)| self.decode_changes(*entry, &content?))
+    }
+
+    fn decode_changes(&self, entry: Entry, content: &Bytes) -> Result<ChangeLog, TargetError> {
         let log = ChangeLog::decode(
-            &self.read(entry).await?,
+            &self.open_content(entry, content)?,
             (entry.revision, entry.end.revision),
         );
         log.map_err(|cause| TargetError::Changes {
@@ -258,23 +285,24 @@ impl Site {
 }
 
 /// Returns a folder of `target` with a backup that `key` has signed; without a key, with any backup. Skips the folder
-/// named `except`.
+/// named `except`. Fails if it finds none, and a folder is unreadable.
 pub async fn find_backups(
     target: &BackupTarget,
     key: Option<&BackupKey>,
     except: Option<&str>,
 ) -> Result<Option<BackupTarget>, TargetError> {
-    let names = target.folders().await?;
-    for name in names
-        .iter()
-        .filter(|name| name.starts_with(SITE_PREFIX) && Some(name.as_str()) != except)
-    {
-        let folder = target.folder(name);
-        if has_backups(&folder, key).await? {
-            return Ok(Some(folder));
+    let mut folders = target.site_folders().await?;
+    folders.retain(|folder| Some(folder.name()) != except);
+
+    let mut result = Ok(None);
+    for folder in folders {
+        match has_backups(&folder, key).await {
+            Ok(true) => return Ok(Some(folder)),
+            Ok(false) => {}
+            Err(error) => result = Err(error),
         }
     }
-    Ok(None)
+    result
 }
 
 /// Returns `true` if a site's folder has a backup that `key` has signed; without a key, any backup.

@@ -1,7 +1,7 @@
 //! Progress of a long-running command, on standard error. A terminal shows one line that is updated in place, and is
 //! cleared at the end. Without a terminal, only [`Progress::show`] prints anything.
 
-use std::io::Write;
+use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
@@ -101,6 +101,15 @@ impl Progress {
         self.shown = Some((step.to_owned(), template));
         true
     }
+}
+
+/// Prints a warning, in place of a progress line if there is one. That line appears again below it.
+pub(crate) fn warn(text: &str) {
+    const ERASE_LINE: &str = "\r\x1b[2K";
+
+    let is_terminal = std::io::stderr().is_terminal();
+    let erase = if is_terminal { ERASE_LINE } else { "" };
+    eprintln!("{erase}warning: {}", escape_for_terminal(text));
 }
 
 fn style(template: &str) -> ProgressStyle {

@@ -2,17 +2,16 @@
 //!
 //! Each site has its own folder in the target. Nothing here authenticates a name; see `site`. Start reading at
 //! [`BackupTarget`]. `config` says where a target is, `probe` tests the connection to it, `listing` lists its files,
-//! `transfer` streams snapshots, and `spool` keeps change logs locally while the target is unavailable.
+//! `transfer` streams snapshots, `s3` connects to a bucket, and `spool` keeps change logs locally while the target is unavailable.
 
 mod config;
 mod listing;
 mod probe;
-mod s3_connector;
-mod s3_endpoint;
+mod purpose;
+mod s3;
 pub(crate) mod spool;
 mod transfer;
 
-use std::error::Error as _;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
@@ -26,16 +25,16 @@ use futures_util::{StreamExt as _, stream};
 use kvorum_member::MemberHandle;
 use kvorum_pki::redact;
 use kvorum_types::shell_quote;
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::AmazonS3;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{GetOptions, ObjectStore, ObjectStoreExt as _, RetryConfig};
+use object_store::{GetOptions, ObjectStore, ObjectStoreExt as _};
 
 use crate::format::{BackupFile, ChangeLogError, EncryptionError};
 pub(crate) use config::S3Account;
 pub use config::{AllowedPaths, S3Config, TargetConfig};
 pub(crate) use listing::NameRange;
-use s3_connector::{S3ConnectError, S3Connector};
+pub(crate) use purpose::Purpose;
 pub(crate) use transfer::Upload;
 
 pub(crate) const S3: &str = "s3://";
@@ -47,11 +46,6 @@ pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_UPLOAD_AGE: Duration = Duration::from_secs(24 * 3600);
 /// Maximum number of files that S3 deletes in one request.
 const S3_DELETIONS_MAX: usize = 1000;
-/// End of the name of an S3 directory bucket, whose listings are not sorted.
-const DIRECTORY_BUCKET_SUFFIX: &str = "--x-s3";
-
-/// Maximum length of an error message from an S3 server, in characters.
-const MESSAGE_CHARS_MAX: usize = 400;
 
 /// Error accessing a backup target.
 #[derive(Debug, thiserror::Error)]
@@ -99,7 +93,7 @@ pub enum TargetError {
     )]
     CredentialsInLocation,
     /// An object store request failed.
-    #[error("{location}: {}", describe(cause))]
+    #[error("{location}: {}", s3::describe(cause))]
     Store {
         location: String,
         cause: object_store::Error,
@@ -114,9 +108,9 @@ pub enum TargetError {
         location: String,
         cause: EncryptionError,
     },
-    /// Writing the local copy of a file failed.
+    /// Examining a file of a directory target, or writing the local copy of a file, failed.
     #[error("{}: {cause}", path.display())]
-    Copy { path: PathBuf, cause: io::Error },
+    File { path: PathBuf, cause: io::Error },
 }
 
 impl TargetError {
@@ -156,52 +150,12 @@ fn advice(error: &io::Error) -> &'static str {
     }
 }
 
-/// Extracts the actionable part of an error: the connection failure, or the S3 server's message without the surrounding
-/// XML.
-fn describe(error: &object_store::Error) -> String {
-    let sources = std::iter::successors(error.source(), |error| (*error).source());
-    if let Some(error) = sources
-        .filter_map(|inner| inner.downcast_ref::<S3ConnectError>())
-        .last()
-    {
-        return error.to_string();
-    }
-
-    let text = error.to_string();
-    let message = text
-        .split_once("<Message>")
-        .map(|(_, rest)| rest)
-        .and_then(|rest| rest.split_once("</Message>"))
-        .map_or(&*text, |(message, _)| message);
-    // It may quote an endpoint with a password, and it reaches health checks and notifications.
-    let message = redact::message(message);
-    message.chars().take(MESSAGE_CHARS_MAX).collect()
-}
-
-/// Returns the builder of an S3 client. Access keys from the cluster settings are never combined with the environment.
-fn s3_builder(config: Option<&S3Config>) -> AmazonS3Builder {
-    let account = config.and_then(|config| config.account.as_ref());
-    let mut builder = account.map_or_else(AmazonS3Builder::from_env, |account| {
-        AmazonS3Builder::new()
-            .with_access_key_id(&account.access_key)
-            .with_secret_access_key(account.secret_key.as_str())
-    });
-
-    if let Some(endpoint) = account.and_then(|account| account.endpoint.as_ref()) {
-        builder = builder.with_endpoint(endpoint);
-    }
-    if let Some(region) = config.and_then(|config| config.region.as_ref()) {
-        builder = builder.with_region(region);
-    }
-    builder.with_http_connector(S3Connector {
-        ca: config.and_then(|config| config.ca.clone()),
-    })
-}
-
 /// The root of a backup target, or one site's folder in it.
 #[derive(Clone, Debug)]
 pub struct BackupTarget {
     store: Arc<dyn ObjectStore>,
+    /// The same store, if it is a bucket.
+    bucket: Option<AmazonS3>,
     folder: Path,
     /// Local path of the folder; `None` for S3.
     directory: Option<PathBuf>,
@@ -210,6 +164,7 @@ pub struct BackupTarget {
     display_name: String,
     /// Member whose data is on the same file system, and has priority there.
     shared_with: Option<MemberHandle>,
+    purpose: Purpose,
 }
 
 impl BackupTarget {
@@ -220,6 +175,10 @@ impl BackupTarget {
 
     /// Opens an existing directory or a bucket. Blocks.
     pub fn open_with(config: &TargetConfig) -> Result<Self, TargetError> {
+        Self::open_for(config, Purpose::Member)
+    }
+
+    pub(crate) fn open_for(config: &TargetConfig, purpose: Purpose) -> Result<Self, TargetError> {
         let location = config.location.as_str();
         let display_name = location.trim_end_matches('/').to_owned();
         let invalid = |cause| TargetError::Store {
@@ -236,26 +195,17 @@ impl BackupTarget {
                 return Err(TargetError::NoBucket(location.to_owned()));
             }
 
-            let retry = RetryConfig {
-                max_retries: 3,
-                // A part may take long on a slow link. Each attempt ends when it makes no progress.
-                retry_timeout: Duration::from_secs(24 * 3600),
-                ..RetryConfig::default()
-            };
             let folder = Path::from(prefix);
-            let builder = s3_builder(config.s3.as_ref())
-                .with_bucket_name(bucket)
-                .with_retry(retry);
-            let store = s3_endpoint::with_addressing_style(builder, bucket, &folder)
-                .and_then(AmazonS3Builder::build)
-                .map_err(invalid)?;
+            let store = s3::open(bucket, &folder, config.s3.as_ref(), purpose).map_err(invalid)?;
             return Ok(Self {
-                store: Arc::new(store),
+                store: Arc::new(store.clone()),
+                bucket: Some(store),
                 folder,
                 directory: None,
-                is_sorted: !bucket.ends_with(DIRECTORY_BUCKET_SUFFIX),
+                is_sorted: !s3::is_directory_bucket(bucket),
                 display_name,
                 shared_with: None,
+                purpose,
             });
         }
 
@@ -271,11 +221,13 @@ impl BackupTarget {
         let store = LocalFileSystem::new_with_prefix(&directory).map_err(invalid)?;
         Ok(Self {
             store: Arc::new(store.with_fsync(true)),
+            bucket: None,
             folder: Path::default(),
             directory: Some(directory),
             is_sorted: false,
             display_name,
             shared_with: None,
+            purpose,
         })
     }
 
@@ -284,11 +236,13 @@ impl BackupTarget {
     pub(crate) fn in_memory(store: impl ObjectStore) -> Self {
         Self {
             store: Arc::new(store),
+            bucket: None,
             folder: Path::default(),
             directory: None,
             is_sorted: true,
             display_name: "memory".to_owned(),
             shared_with: None,
+            purpose: Purpose::Member,
         }
     }
 
@@ -334,12 +288,10 @@ impl BackupTarget {
     #[must_use]
     pub fn folder(&self, name: &str) -> Self {
         Self {
-            store: Arc::clone(&self.store),
             folder: self.folder.clone().join(name),
             directory: self.directory.as_ref().map(|dir| dir.join(name)),
-            is_sorted: self.is_sorted,
             display_name: format!("{}/{name}", self.display_name),
-            shared_with: self.shared_with.clone(),
+            ..self.clone()
         }
     }
 
@@ -389,19 +341,13 @@ impl BackupTarget {
         result.map_err(|_| TargetError::Stalled(self.display_name.clone()))
     }
 
-    /// Lists the subfolders.
-    pub(crate) async fn folders(&self) -> Result<Vec<String>, TargetError> {
-        let response = self
-            .unless_stalled(
-                STALL_TIMEOUT,
-                self.store.list_with_delimiter(Some(&self.folder)),
-            )
-            .await?
-            .map_err(|cause| self.store_error(cause))?;
-        let names = response.common_prefixes.iter();
-        Ok(names
-            .filter_map(|folder| folder.filename().map(str::to_owned))
-            .collect())
+    /// Fails with the error of a file that may not be needed, unless this target serves a restore, which only warns.
+    pub(crate) fn tolerate(&self, error: TargetError) -> Result<(), TargetError> {
+        match self.purpose {
+            Purpose::Member => return Err(error),
+            Purpose::Restore(warn) => warn(&format!("failed to read {error}")),
+        }
+        Ok(())
     }
 
     /// Writes a small file.

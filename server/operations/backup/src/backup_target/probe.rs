@@ -58,7 +58,7 @@ impl BackupTarget {
             .await
             .map_err(|error| self.store_error(error.into()))??;
 
-        self.folders().await.map(drop)
+        self.site_folders().await.map(drop)
     }
 
     /// Rejects a file system that holds the probe `name`, but not the files of a site. Blocks.

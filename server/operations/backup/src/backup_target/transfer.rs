@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
-use object_store::{ObjectStoreExt as _, WriteMultipart};
+use object_store::multipart::MultipartStore as _;
+use object_store::{MultipartUpload, ObjectStoreExt as _, WriteMultipart};
 use tokio::sync::mpsc;
 
+use super::s3::BucketUpload;
 use super::{BackupTarget, TargetError};
 use crate::format::{BackupFile, DecryptionKeys, Digest, SnapshotEncoder, decode_snapshot};
 
@@ -27,17 +29,48 @@ impl BackupTarget {
         encoder: SnapshotEncoder,
     ) -> Result<Upload<'_>, TargetError> {
         self.check_exists().await?;
-        let upload = self
-            .unless_stalled(STEP_TIMEOUT, self.store.put_multipart(&self.path(file)))
-            .await?;
+        let started = self.unless_stalled(STEP_TIMEOUT, self.start_upload(file));
+        let (upload, id) = started
+            .await?
+            .map_err(|cause| self.file_error(file, cause))?;
+
         Ok(Upload {
+            id,
             target: self,
             file,
             encoder,
             digest: Digest::new(),
             bytes: 0,
-            parts: WriteMultipart::new(upload.map_err(|cause| self.file_error(file, cause))?),
+            parts: WriteMultipart::new(upload),
         })
+    }
+
+    async fn start_upload(
+        &self,
+        file: BackupFile,
+    ) -> object_store::Result<(Box<dyn MultipartUpload>, Option<String>)> {
+        let Some(bucket) = &self.bucket else {
+            return Ok((self.store.put_multipart(&self.path(file)).await?, None));
+        };
+
+        let upload = BucketUpload::start(bucket.clone(), self.path(file)).await?;
+        let id = upload.id.clone();
+        Ok((Box::new(upload), Some(id)))
+    }
+
+    /// Discards the parts of the upload with this [`Upload::id`], unless it has ended.
+    pub(crate) async fn abort_upload(&self, file: BackupFile, id: &str) -> Result<(), TargetError> {
+        let Some(bucket) = &self.bucket else {
+            return Ok(());
+        };
+
+        match bucket
+            .abort_multipart(&self.path(file), &id.to_owned())
+            .await
+        {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(cause) => Err(self.file_error(file, cause)),
+        }
     }
 
     /// Downloads a file, checks that it has `digest`, and decrypts it to `copy`. After an error, `copy` is garbage.
@@ -50,7 +83,7 @@ impl BackupTarget {
         copy: Option<&Path>,
     ) -> Result<(), TargetError> {
         let store_error = |cause| self.file_error(file, cause);
-        let write_error = |cause| TargetError::Copy {
+        let write_error = |cause| TargetError::File {
             path: copy.map(Path::to_owned).unwrap_or_default(),
             cause,
         };
@@ -98,6 +131,8 @@ impl BackupTarget {
 
 /// Multipart upload in progress.
 pub(crate) struct Upload<'a> {
+    /// ID in a bucket, which stores and bills the parts until the upload is completed or aborted.
+    pub(crate) id: Option<String>,
     target: &'a BackupTarget,
     file: BackupFile,
     encoder: SnapshotEncoder,
@@ -150,7 +185,7 @@ impl Upload<'_> {
 
     /// Discards the uploaded parts.
     pub(crate) async fn abort(self) {
-        // Leftover parts are harmless: they are never listed as backup files.
+        // If this fails, they are removed with a later snapshot.
         let _ = self
             .target
             .unless_stalled(STEP_TIMEOUT, self.parts.abort())

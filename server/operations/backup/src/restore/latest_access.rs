@@ -6,7 +6,6 @@ use kvorum_member::SiteState;
 use super::access_control::LatestAccess;
 use super::error::{RestoreError, describe_branch, explain};
 use crate::access::{CheckedStates, withhold};
-use crate::backup_target::TargetError;
 use crate::catalog::Timeline;
 use crate::format::{Entry, EntryKind, TimelineId};
 use crate::site::Site;
@@ -48,9 +47,7 @@ pub(super) async fn read(
                 entry,
                 state: SiteState::decode(&rows),
             }),
-            Err(error @ (TargetError::Altered(_) | TargetError::Encryption { .. }))
-                if !is_required =>
-            {
+            Err(error) if !is_required => {
                 warnings.push(format!(
                     "the revocations of {} are unknown: {error}",
                     describe_branch(timeline)

@@ -16,9 +16,12 @@ use super::snapshot_copy::{SnapshotCopy, UnlinkedFile};
 use super::{latest_access, squashed_root, time_check};
 use crate::backup_target::{BackupTarget, SITE_PREFIX};
 use crate::catalog::{RestorablePoint, RestorePlan, RestorePoint};
-use crate::format::{DecryptionKeys, TimelineId};
+use crate::format::{ChangeLog, DecryptionKeys, Entry, TimelineId};
 use crate::offline::OfflineError;
 use crate::site::Site;
+
+/// Number of change files that are downloaded together. A busy day has thousands, and each costs a round trip to S3.
+const CONCURRENT_READS: usize = 16;
 
 /// A restore whose files are selected and authenticated. Nothing has been written yet.
 #[derive(Debug)]
@@ -63,7 +66,18 @@ impl PreparedRestore {
         timeline: Option<TimelineId>,
         point: RestorePoint,
     ) -> Result<Self, RestoreError> {
-        let (runtime, target) = squashed_root::open_target(location)?;
+        Self::open_with_warnings(location, key, timeline, point, |_| {})
+    }
+
+    /// Like [`Self::open`]. Until the restore ends, `warn` receives each failure of the target that it outlasts.
+    pub fn open_with_warnings(
+        location: &str,
+        key: &RecoveryKey,
+        timeline: Option<TimelineId>,
+        point: RestorePoint,
+        warn: fn(&str),
+    ) -> Result<Self, RestoreError> {
+        let (runtime, target) = squashed_root::open_target(location, warn)?;
         let site = runtime.block_on(find_site(&target, key))?;
 
         let no_plan = |cause| RestoreError::Plan {
@@ -208,6 +222,17 @@ impl PreparedRestore {
         Ok(())
     }
 
+    /// Returns the change logs of the plan, in their order.
+    fn change_logs(&self) -> impl Iterator<Item = Result<(Entry, ChangeLog), RestoreError>> {
+        let batches = self.plan.changes.chunks(CONCURRENT_READS);
+        let logs = batches.flat_map(|files| self.runtime.block_on(self.site.changes_of(files)));
+
+        self.plan.changes.iter().zip(logs).map(|(file, log)| {
+            let log = log.map_err(|error| explain(&self.site, *file, error))?;
+            Ok((*file, log))
+        })
+    }
+
     /// Writes the data directory. `options.file` is ignored.
     pub fn run(
         self,
@@ -228,26 +253,24 @@ impl PreparedRestore {
         options.file = download.path.clone();
 
         on_step(RestoreStep::Snapshot);
-        let mut files = plan.changes.iter();
+        let mut logs = self.change_logs();
+        let mut done = 0;
         let state = self.state.as_ref();
         let mut leases = Some(LiveLeases::new(plan, reached.revision, state));
         let mut next = || {
             let total = plan.changes.len() as u64;
-            let done = total - files.len() as u64;
             on_step(RestoreStep::Changes { done, total });
+            done += 1;
 
-            let Some(file) = files.next() else {
+            let Some((file, mut log)) = logs.next().transpose()? else {
                 return Ok(leases.take().map(|leases| LaterChanges {
                     live_leases: leases.finish(self.next_state.as_ref()),
                     ..LaterChanges::default()
                 }));
             };
 
-            let mut log = runtime
-                .block_on(site.changes(*file))
-                .map_err(|error| explain(site, *file, error))?;
             if let Some(leases) = &mut leases {
-                leases.add_changes(*file, log.lease_update.as_ref());
+                leases.add_changes(file, log.lease_update.as_ref());
             }
 
             let revisions = plan.snapshot.revision + 1..=reached.revision;
@@ -297,22 +320,31 @@ pub(crate) async fn reached_point(
 
 /// Returns the only site in a target that has backups for this key. The target may be the site's folder itself.
 async fn find_site(target: &BackupTarget, key: &RecoveryKey) -> Result<Site, RestoreError> {
-    let mut folders = vec![target.clone()];
-    let mut names = target.folders().await?;
-    names.retain(|name| name.starts_with(SITE_PREFIX));
-    if !names.is_empty() {
-        folders = names.iter().map(|name| target.folder(name)).collect();
+    let mut folders = target.site_folders().await?;
+    if folders.is_empty() {
+        folders.push(target.clone());
     }
 
-    let mut sites = Vec::new();
+    let (mut sites, mut errors) = (Vec::new(), Vec::new());
     for folder in folders {
         let readers = DecryptionKeys::new(vec![key.private_key().clone()]);
-        sites.push(Site::open(folder, &key.backup_key(), readers).await?);
+        match Site::open(folder, &key.backup_key(), readers).await {
+            Ok(site) => sites.push(site),
+            Err(error) => errors.push(error),
+        }
     }
     let has_others = sites
         .iter()
         .any(|site| site.folder.name().starts_with(SITE_PREFIX) && !site.rejected.is_empty());
     sites.retain(|site| site.catalog.entries().next().is_some());
+
+    // Other sites may keep their folders private. But if no readable folder is ours, an unreadable one probably is.
+    for error in errors {
+        if sites.is_empty() {
+            return Err(error.into());
+        }
+        target.tolerate(error)?;
+    }
 
     let location = target.to_string();
     if sites.len() > 1 {

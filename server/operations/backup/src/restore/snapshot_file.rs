@@ -150,7 +150,7 @@ fn read_in_time(
     let (location, backup_key) = (location.to_owned(), key.backup_key());
     let readers = DecryptionKeys::new(vec![key.private_key().clone()]);
     let read = move || -> Result<_, RestoreError> {
-        let (runtime, target) = squashed_root::open_target(&location)?;
+        let (runtime, target) = squashed_root::open_target(&location, |_| {})?;
         let site = runtime.block_on(Site::open(target.folder(&folder), &backup_key, readers))?;
 
         let mut warnings = Vec::new();

@@ -13,13 +13,19 @@ use rustix::thread::{set_thread_res_gid, set_thread_res_uid};
 use tokio::runtime::{Builder, Runtime};
 
 use super::error::RestoreError;
-use crate::backup_target::{BackupTarget, SITE_PREFIX};
+use crate::backup_target::{BackupTarget, Purpose, SITE_PREFIX, TargetConfig};
 
-/// Opens the backups at `location`, and returns them with the runtime that can read them.
-pub(super) fn open_target(location: &str) -> Result<(Runtime, BackupTarget), RestoreError> {
+/// Opens the backups at `location`, and returns them with the runtime that can read them. `warn` receives the failures
+/// that the restore outlasts.
+pub(super) fn open_target(
+    location: &str,
+    warn: fn(&str),
+) -> Result<(Runtime, BackupTarget), RestoreError> {
     let runtime = runtime_for(location)?;
-    let location = location.to_owned();
-    let opening = runtime.spawn_blocking(move || BackupTarget::open(&location));
+    let config = TargetConfig::from_host(location);
+    let open = move || BackupTarget::open_for(&config, Purpose::Restore(warn));
+
+    let opening = runtime.spawn_blocking(open);
     let target = runtime.block_on(opening).map_err(io::Error::from)??;
     Ok((runtime, target))
 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kvorum_member::{MemberHandle, SnapshotChunk, SnapshotStream, StoreHash};
+use tracing::{debug, warn};
 
 use super::archive::Archive;
 use super::error::BackupError;
@@ -11,6 +12,10 @@ use super::writer::{History as _, UploadedSnapshot};
 use crate::backup_target::{BackupTarget, Upload};
 use crate::format::{BackupFile, DecryptionKeys, SnapshotEncoder, SnapshotFile};
 use crate::offline::{snapshot_hash, temp_file};
+
+/// Task record with the file name and the ID of the upload in progress, separated by a space. No member can abort an upload
+/// when it crashes or loses its connection, so whichever saves the next snapshot does.
+const UPLOAD_RECORD: &str = "backup-upload";
 
 /// Uploads a snapshot, reads it back through `temp_dir`, and compares it with the store. `oldest_revision` is the first
 /// restorable one of the timeline, if it has one; keys that were deleted by then are of no use to a listing.
@@ -27,6 +32,8 @@ pub(super) async fn save(
             .pause_error()
             .map_or(BackupError::NoSpace, Into::into));
     }
+
+    abort_interrupted_upload(&handle, &folder).await;
 
     let deleted_after = oldest_revision.unwrap_or(i64::MAX);
     let mut stream = handle.maintenance().backup_snapshot(deleted_after).await?;
@@ -54,11 +61,16 @@ pub(super) async fn save(
             SnapshotEncoder::new(&keys.recipients())?,
         )
         .await?;
+    if let Some(id) = &upload.id {
+        record_upload(&handle, format!("{} {id}", BackupFile::Snapshot(file))).await;
+    }
+
     if let Err(error) = write_chunks(&mut upload, first, &mut stream).await {
         upload.abort().await;
         return Err(error);
     }
     let (digest, bytes) = upload.finish().await?;
+    record_upload(&handle, String::new()).await;
 
     let uploaded = UploadedSnapshot {
         file,
@@ -71,6 +83,32 @@ pub(super) async fn save(
         return Err(error);
     }
     Ok(uploaded)
+}
+
+async fn abort_interrupted_upload(handle: &MemberHandle, folder: &BackupTarget) {
+    let (_, record) = handle.settings().record(UPLOAD_RECORD).unwrap_or_default();
+    let record = String::from_utf8_lossy(&record);
+
+    if let Some((name, id)) = record.split_once(' ')
+        && let Some(file) = BackupFile::parse(name)
+        && let Err(error) = folder.abort_upload(file, id).await
+    {
+        warn!(%error, "failed to abort an interrupted upload");
+    }
+}
+
+/// A failure does not stop the backup. It leaves the upload to the bucket's lifecycle rule.
+async fn record_upload(handle: &MemberHandle, upload: String) {
+    let records = handle.settings();
+    let (version, recorded) = records.record(UPLOAD_RECORD).unwrap_or_default();
+
+    if recorded != upload
+        && let Err(error) = records
+            .put_record(UPLOAD_RECORD, version, upload.into())
+            .await
+    {
+        debug!(%error, "failed to record the upload");
+    }
 }
 
 async fn write_chunks(

@@ -191,7 +191,11 @@ async fn takeover_and_pause_list_only_the_recent_files() {
     drop(task);
 
     // A listing that passes this name rejects it.
-    fs::write(format!("{}/0-foreign", before.folder), "").expect("writes");
+    fs::write(
+        format!("{}/0000000000000-00000000-forged", before.folder),
+        "",
+    )
+    .expect("writes");
     let mut task = host.new_task();
     let paused = task.list_target().await.expect("is readable");
     assert_eq!(paused.rejected, [""; 0]);
@@ -203,7 +207,10 @@ async fn takeover_and_pause_list_only_the_recent_files() {
     assert_eq!(inventory().expect("is listed").snapshots, before.snapshots);
 
     let full = host.service.open_site(&host.handle, site.folder.clone());
-    assert_eq!(full.await.expect("is readable").rejected, ["0-foreign"]);
+    assert_eq!(
+        full.await.expect("is readable").rejected,
+        ["0000000000000-00000000-forged"]
+    );
     host.member.stop();
 }
 
