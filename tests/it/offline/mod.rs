@@ -5,6 +5,7 @@
 mod recover;
 mod restore;
 mod s3;
+mod targets;
 mod users;
 mod verify;
 

@@ -232,6 +232,9 @@ pub struct BackupTestResult {
     pub error: Option<String>,
     /// True if the member was not tested because it is unreachable.
     pub is_unreachable: bool,
+    /// True if only the deletion has failed, as in an immutable target. The member can save backups.
+    #[serde(default)]
+    pub is_deletion_error: bool,
 }
 
 /// Request to open the backups at a time or a revision. With neither, the latest state is opened.

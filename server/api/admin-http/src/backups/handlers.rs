@@ -174,6 +174,7 @@ async fn run_test(
         member: member.name,
         error: Some("not tested, because the member is unreachable".to_owned()),
         is_unreachable: true,
+        is_deletion_error: false,
     }));
     Ok((description, results))
 }
@@ -209,19 +210,21 @@ impl ConnectionTest<'_> {
 
         // Also after a failure, which may have occurred after the probe was written.
         let deleted = self.step_all(&members, TestStep::Delete).await;
-        if !is_immutable(self.console) {
-            results = first_errors(results, deleted);
-        }
+        let must_delete = !is_immutable(self.console);
 
-        let results = members.into_iter().zip(results);
-        results
-            .filter(|(_, result)| *result != Ok(false))
-            .map(|(member, result)| BackupTestResult {
-                member: member.name,
-                error: result.err(),
-                is_unreachable: false,
-            })
-            .collect()
+        let mut reported = Vec::new();
+        for ((member, result), deleted) in members.into_iter().zip(results).zip(deleted) {
+            let deletion_error = deleted.err().filter(|_| must_delete && result.is_ok());
+            if result != Ok(false) {
+                reported.push(BackupTestResult {
+                    member: member.name,
+                    is_unreachable: false,
+                    is_deletion_error: deletion_error.is_some(),
+                    error: result.err().or(deletion_error),
+                });
+            }
+        }
+        reported
     }
 
     async fn step_all(&self, members: &[QueriedMember], step: TestStep) -> Vec<StepResult> {

@@ -2,6 +2,7 @@
 
 pub(crate) mod browse;
 pub(crate) mod setup;
+mod target_test;
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Subcommand;
-use kvorum_admin_api::backups::{BackupState, BackupTestRequest};
+use kvorum_admin_api::backups::BackupState;
 use kvorum_admin_api::queries::BackupFileQuery;
 use kvorum_admin_api::{Empty, endpoints, format};
 use kvorum_host::durable;
@@ -67,7 +68,7 @@ impl BackupCommand {
             Self::Setup(args) => args.run(),
             Self::List { json, cluster } => list(&cluster.client()?, json),
             Self::Now(cluster) => back_up(&cluster.client()?),
-            Self::Test { json, cluster } => test(&cluster.client()?, json),
+            Self::Test { json, cluster } => target_test::run(&cluster.client()?, json),
             Self::Download {
                 snapshot,
                 file,
@@ -193,39 +194,6 @@ pub(crate) fn back_up(client: &AdminClient) -> Result<String> {
             escape_for_terminal(&problem)
         ),
     }
-}
-
-fn test(client: &AdminClient, json: JsonFlag) -> Result<String> {
-    let request = BackupTestRequest::default();
-    let progress = Progress::of("testing the backup target");
-    let results = client.call(endpoints::TestBackupTarget, &request)?;
-    drop(progress);
-
-    let mut text = String::new();
-    for result in &results {
-        let line = format!(
-            "{}: {}",
-            result.member,
-            result.error.as_deref().unwrap_or("ok")
-        );
-        writeln!(text, "{}", escape_for_terminal(&line))?;
-    }
-
-    ensure!(
-        !results.is_empty(),
-        "no member can take backups: check backup-member"
-    );
-    let has_passed = results.iter().all(|result| result.error.is_none());
-    let output = json.render(&results, |_| text.clone())?;
-    if json.is_set && !has_passed {
-        crate::print(&output);
-    }
-    ensure!(
-        has_passed,
-        "the connection test failed\n{}",
-        text.trim_end()
-    );
-    Ok(output)
 }
 
 fn download(client: &AdminClient, name: &str, path: &Path) -> Result<String> {

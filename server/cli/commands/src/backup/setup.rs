@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
+use kvorum_admin_api::backups::BackupOverview;
 use kvorum_admin_api::settings::{SettingChanges, UpdateConfigRequest};
 use kvorum_admin_api::{Empty, endpoints};
 use kvorum_host::durable;
@@ -14,6 +15,7 @@ use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_pki::{redact, safe_path, text_file};
 use kvorum_settings::{BACKUP_KEY, BACKUP_MEMBER, BACKUP_TARGET};
 
+use super::target_test;
 use crate::client::{AdminClient, EndpointArgs};
 use crate::output::file::output_file_parser;
 use crate::{confirm, print};
@@ -136,6 +138,14 @@ impl SetupArgs {
              FILE instead of a target, and set backup-key-file and backup-target on each host."
         );
 
+        let mut changes = self.target_changes(&overview);
+        let is_target_new = !changes.0.is_empty();
+        let configured = overview.setting(BACKUP_TARGET).map(|target| &target.value);
+        let target = self.target.as_ref().or(configured);
+        if is_target_new && target.is_some() {
+            target_test::check(&client, changes.clone(), "backups were not changed")?;
+        }
+
         let (key, is_new) = self.key()?;
         if is_new && io::stdin().is_terminal() {
             ensure!(
@@ -144,28 +154,20 @@ impl SetupArgs {
             );
         }
 
-        let mut changes = SettingChanges::default();
         let key = key.backup_key();
         let public_key = key.recipient().to_string();
         if overview.recovery_public_key.as_ref() != Some(&public_key) {
             changes = changes.set(BACKUP_KEY, &*key.to_text());
         }
-        for (name, value) in [(BACKUP_TARGET, &self.target), (BACKUP_MEMBER, &self.member)] {
-            if let Some(value) = value.as_ref().filter(|value| {
-                overview
-                    .setting(name)
-                    .is_none_or(|old| old.value != **value)
-            }) {
-                changes = changes.set(name, value);
-            }
-        }
         if changes.0.is_empty() {
+            if target.is_some() {
+                target_test::check(&client, changes, "backups were not changed")?;
+            }
             return Ok("Backups are already set up this way; nothing changed.\n".to_owned());
         }
 
         let Empty {} = client.call(endpoints::UpdateConfig, &UpdateConfigRequest { changes })?;
-        let configured = overview.setting(BACKUP_TARGET).map(|target| &target.value);
-        let Some(target) = self.target.as_ref().or(configured) else {
+        let Some(target) = target else {
             return Ok(
                 "The key opens all later snapshots. For continuous backups, add a target.\n"
                     .to_owned(),
@@ -178,9 +180,29 @@ impl SetupArgs {
                  `kvorum backup list` shows a new snapshot."
             );
         }
+        // Only now, because a stolen key must be replaceable while the target is unavailable.
+        if !is_target_new {
+            let outcome =
+                "the new key is saved, but keep any previous one until a new snapshot is listed";
+            target_test::check(&client, SettingChanges::default(), outcome)?;
+        }
+
         Ok(format!(
-            "Backups to {target} are set up. `kvorum backup list` shows them.\n"
+            "Backups to {target} are set up. `kvorum backup list` shows them.\n{}",
+            target_test::advice(target)
         ))
+    }
+
+    /// Returns the target and the member of this command, if they differ from the current ones.
+    fn target_changes(&self, overview: &BackupOverview) -> SettingChanges {
+        let mut changes = SettingChanges::default();
+        for (name, value) in [(BACKUP_TARGET, &self.target), (BACKUP_MEMBER, &self.member)] {
+            let current = overview.setting(name).map(|setting| &setting.value);
+            if let Some(value) = value.as_ref().filter(|value| current != Some(*value)) {
+                changes = changes.set(name, value);
+            }
+        }
+        changes
     }
 
     /// Returns the key from its file, and whether it was generated now.
