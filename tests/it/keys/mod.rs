@@ -1,5 +1,6 @@
 //! The commands `kvorum keys`, with what they print and their exit status.
 
+mod compacted;
 mod doubts;
 mod exporter;
 mod files;

@@ -18,7 +18,7 @@ use serde::Serialize;
 use super::plan::{PlanArgs, apply, counts, exclude_flags, request_plan, total, undo_advice};
 use crate::backup::browse::PointArgs;
 use crate::client::{AdminClient, ClientError};
-use crate::output::escape::escape_for_terminal;
+use crate::output::escape::{escape_for_terminal, shell_key};
 
 const AFTER_HELP: &str = "\
 With --at or --revision, reads the keys from the store's history, or from the backups if that point
@@ -86,6 +86,7 @@ impl RollbackArgs {
         // The backup stays open until the end.
         let view;
         let (revision, source) = if let Some(RevisionRange { first, .. }) = self.undo.first() {
+            self.check_undo(&client, first - 1)?;
             (first - 1, KeySource::Revision(first - 1))
         } else {
             match self.locate(&client)? {
@@ -164,6 +165,39 @@ impl RollbackArgs {
             let advice = undo_advice(&flags, self.key.as_bytes(), &change);
             format!("Rolled back: {}.\n{advice}", counts(&change))
         })
+    }
+
+    /// Fails if the history no longer has the state before an undo, and names the command that reads it from the backups.
+    fn check_undo(&self, client: &AdminClient, before: i64) -> Result<()> {
+        let query = RevisionQuery {
+            revision: Some(before),
+            unix_s: None,
+        };
+        // The plan reports any other error.
+        let Err(ClientError::Rejected {
+            code: ErrorCode::Compacted,
+            ..
+        }) = client.call(endpoints::FindRevision, &query)
+        else {
+            return Ok(());
+        };
+
+        let reason = "the history no longer has these changes, because it has been compacted";
+        require_backups(client, reason)?;
+
+        let prefix = self.key.as_bytes();
+        // Deleting keys requires a prefix.
+        let mode = if prefix.is_empty() {
+            "--overwrite"
+        } else {
+            "--prune"
+        };
+        bail!(
+            "{reason}\nThis command takes the keys from the backups instead. It also rolls back all later changes with \
+             that prefix, so check its preview:\n  kvorum keys rollback --prefix {} --revision {before} {mode}{}",
+            shell_key(prefix),
+            exclude_flags(&self.plan.excluded())
+        )
     }
 
     /// Rejects an undo of `author`'s changes that would also undo later ones.
@@ -272,23 +306,29 @@ impl RollbackArgs {
             Err(error) => return Err(error.into()),
         };
 
-        let backups = match client.get(endpoints::GetBackupOverview) {
-            Err(ClientError::Rejected {
-                code: ErrorCode::Forbidden,
-                ..
-            }) => bail!("{reason}\nReading the backups requires the root role."),
-            backups => backups?,
-        };
-        ensure!(
-            backups.setting(BACKUP_TARGET).is_some(),
-            "{reason}\nChoose a time or a revision that `kvorum keys changes` lists. Without backups, only the history is available.\n\
-             To reach further back in the future, set up backups with `kvorum backup setup`, or keep more history with the \
-             setting auto-compaction-retention."
-        );
+        require_backups(client, &reason)?;
         Ok(Location::Backups(format!(
             "{reason}\nThe backups do not have it either: "
         )))
     }
+}
+
+/// Fails unless the cluster has backups that this user may read. `reason` says why the history does not suffice.
+fn require_backups(client: &AdminClient, reason: &str) -> Result<()> {
+    let backups = match client.get(endpoints::GetBackupOverview) {
+        Err(ClientError::Rejected {
+            code: ErrorCode::Forbidden,
+            ..
+        }) => bail!("{reason}\nReading the backups requires the root role."),
+        backups => backups?,
+    };
+    ensure!(
+        backups.setting(BACKUP_TARGET).is_some(),
+        "{reason}\nChoose a time or a revision that `kvorum keys changes` lists. Without backups, only the history is available.\n\
+         To reach further back in the future, set up backups with `kvorum backup setup`, or keep more history with the \
+         setting auto-compaction-retention."
+    );
+    Ok(())
 }
 
 /// Requests the entry that ends at a revision.

@@ -98,8 +98,8 @@ impl MissingSlash {
 
 /// Checks that each write fits into a request, and all of them into the store.
 ///
-/// A write that finds the store full compacts the history. That would remove the values that a rollback has not
-/// restored yet. Other sources outlast a compaction, so they may use the space of the history.
+/// A write that finds the store full compacts the history. A rollback that is then interrupted could not be repeated. Other
+/// sources outlast a compaction, so they may use the space of the history.
 pub(super) struct Capacity {
     room: WriteRoom,
     free_bytes: u64,

@@ -14,6 +14,7 @@ mod file;
 mod lost_folders;
 mod preview;
 mod source;
+mod staged;
 mod upload;
 mod write;
 
@@ -88,7 +89,6 @@ pub async fn apply(
     request: ApplyPlanRequest,
 ) -> Result<BulkChange, AdminError> {
     let revision = comparison_revision(store, Some(request.expected_revision)).await?;
-    let rehearsal = open(store, &requester, &request.plan, revision).await?;
     let mut comparison = open(store, &requester, &request.plan, revision).await?;
     let writer = Writer {
         excluded: decode_all("exclude", &request.exclude)?,
@@ -115,11 +115,8 @@ pub async fn apply(
     let started = permit.status();
     let operation = Admission::current().scope(async move {
         permit.record_start(detail).await;
-        let result = async {
-            writer.check(rehearsal).await?;
-            writer.write(&mut comparison, &permit).await
-        };
-        permit.finish_and_record(&result.await).await
+        let result = writer.check_and_write(&mut comparison, &permit).await;
+        permit.finish_and_record(&result).await
     });
     let task = tokio::spawn(request_memory::inherit(Box::pin(operation)));
 

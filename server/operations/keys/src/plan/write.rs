@@ -9,7 +9,8 @@ use kvorum_member::{AdminError, Error};
 use super::checks::Capacity;
 use super::compare::{Compared, Comparison, Difference};
 use super::source::Source;
-use crate::bulk::{Batch, BulkPermit};
+use super::staged::StagedSteps;
+use crate::bulk::{Batch, BulkPermit, Step};
 
 /// Modification revision that no key has, so that a comparison with it fails.
 const NO_REVISION: i64 = -1;
@@ -20,23 +21,48 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Repeats the checks of the preview, because the store may have filled up since, and a client may have skipped it.
-    pub(super) async fn check(&self, mut comparison: Comparison<'_>) -> Result<(), AdminError> {
-        let mut capacity = Capacity::new(&comparison.reader, &comparison.source);
+    /// Reads and checks all differences, and only then writes them. The checks repeat those of the preview, because the
+    /// store may have filled up since, and a client may have skipped it.
+    pub(super) async fn check_and_write(
+        &self,
+        comparison: &mut Comparison<'_>,
+        permit: &BulkPermit,
+    ) -> Result<(), AdminError> {
+        let staged = self.stage(comparison, permit).await.map_err(explain)?;
 
-        while let Some(compared) = comparison.next().await.map_err(explain)? {
-            if let Compared::Different(difference) = compared
-                && self.is_selected(&difference)
-            {
-                if !difference.is_permitted(&comparison.reader) {
-                    return Err(Error::PermissionDenied.into());
-                }
-                capacity.check(&difference.step, &comparison.reader, &comparison.source)?;
+        let mut batch = Batch::new(permit);
+        for step in staged.into_steps()? {
+            if permit.is_stopping() {
+                break;
             }
+
+            // The user may have lost the right to read these values since.
+            let source = comparison.source.copied().unwrap_or(&comparison.scope);
+            comparison.reader.check_read(source)?;
+            batch.add(guard(step?, comparison)).await?;
         }
-        Ok(())
+        batch.finish().await
     }
 
+    async fn stage(
+        &self,
+        comparison: &mut Comparison<'_>,
+        permit: &BulkPermit,
+    ) -> Result<StagedSteps, AdminError> {
+        let mut capacity = Capacity::new(&comparison.reader, &comparison.source);
+        let mut staged = StagedSteps::new(&comparison.reader.store.member);
+
+        while let Some(difference) = self.next_difference(comparison, permit).await? {
+            if !difference.is_permitted(&comparison.reader) {
+                return Err(Error::PermissionDenied.into());
+            }
+            capacity.check(&difference.step, &comparison.reader, &comparison.source)?;
+            staged.push(difference.step)?;
+        }
+        Ok(staged)
+    }
+
+    /// Writes the differences of a file while it arrives. After a failure, the client can send it again.
     pub(super) async fn write(
         &self,
         comparison: &mut Comparison<'_>,
@@ -51,41 +77,51 @@ impl Writer {
         permit: &BulkPermit,
     ) -> Result<(), AdminError> {
         let mut batch = Batch::new(permit);
+        while let Some(difference) = self.next_difference(comparison, permit).await? {
+            batch.add(guard(difference.step, comparison)).await?;
+        }
+        batch.finish().await
+    }
 
+    /// Returns the next difference to write, and counts the keys before it. Returns `None` after a stop.
+    async fn next_difference(
+        &self,
+        comparison: &mut Comparison<'_>,
+        permit: &BulkPermit,
+    ) -> Result<Option<Box<Difference>>, AdminError> {
         // A file that was stopped appears to lack its remaining keys, so the stop is checked after each result.
         while let Some(compared) = comparison.next().await?
             && !permit.is_stopping()
         {
-            let mut difference = match compared {
-                Compared::Different(difference) if self.is_selected(&difference) => difference,
+            match compared {
+                Compared::Different(difference) if self.is_selected(&difference) => {
+                    return Ok(Some(difference));
+                }
                 Compared::Leased(key) if matches!(comparison.source, Source::File(_)) => {
                     permit.skip(&key);
-                    continue;
                 }
-                Compared::Hidden(_) => continue,
-                _ => {
-                    permit.update(|change| change.unchanged += 1);
-                    continue;
-                }
-            };
-
-            // A transaction cannot tell a key that is still missing from one that was created and deleted again.
-            let change = &mut difference.step.change;
-            let store = comparison.reader.store.member.store();
-            let last_change = store.look_up(|index| index.last_change(&change.key, i64::MAX));
-            if last_change > Some(comparison.revision) {
-                change.expected_revision = NO_REVISION;
+                Compared::Hidden(_) => {}
+                _ => permit.update(|change| change.unchanged += 1),
             }
-            batch.add(difference.step).await?;
         }
-
-        batch.finish().await
+        Ok(None)
     }
 
     fn is_selected(&self, difference: &Difference) -> bool {
         difference.action != PlanAction::Keep
             && !self.excluded.contains(&difference.step.change.key)
     }
+}
+
+/// Makes a step fail if its key has changed since the comparison. A transaction cannot tell a key that is still missing
+/// from one that was created and deleted again.
+fn guard(mut step: Step, comparison: &Comparison<'_>) -> Step {
+    let store = comparison.reader.store.member.store();
+    let last_change = store.look_up(|index| index.last_change(&step.change.key, i64::MAX));
+    if last_change > Some(comparison.revision) {
+        step.change.expected_revision = NO_REVISION;
+    }
+    step
 }
 
 fn explain(error: AdminError) -> AdminError {
