@@ -259,6 +259,65 @@ fn second_restored_cluster_is_fenced() {
 
 #[test]
 #[ignore = "slow tier: long"]
+fn empty_hosts_wait_for_their_backup_target_or_a_request() {
+    let dir = TestDir::new("formation-target");
+    let keys = BackupKeys::new(&dir);
+    let target = dir.path().join("backups");
+    let mut hosts = ["a", "b"].map(|name| new_host(&dir, name).flag(keys.member_flag()));
+    let more = &format!("backup-target = {target:?}");
+    hosts
+        .iter()
+        .for_each(|host| configure(host, &hosts, "/", more));
+
+    for is_overruled in [true, false] {
+        hosts.iter_mut().for_each(Member::spawn);
+        wait_status(&hosts[1], &["can read the backup target", "No such file"]);
+        if is_overruled {
+            hosts[1].run_ok(&["init", "--start-empty"]);
+        } else {
+            fs::create_dir(&target).expect("no member has created it");
+        }
+
+        for host in &hosts {
+            until(|| as_shop(host, &["put", "/order", "new"]));
+        }
+        for host in &mut hosts {
+            wipe(host);
+            fs::remove_dir_all(path(host, "shop")).expect("the directory exists");
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow tier: long"]
+fn declared_majority_that_returns_joins_the_recovered_member() {
+    let dir = TestDir::new("formation-return");
+    let mut hosts = ["a", "b", "c"].map(|name| new_host(&dir, name));
+    hosts
+        .iter()
+        .for_each(|host| configure(host, &hosts, "/", ""));
+    hosts.iter_mut().for_each(Member::spawn);
+    for host in &hosts {
+        until(|| as_shop(host, &["put", "/order", "old"]));
+    }
+
+    hosts.iter_mut().for_each(Member::kill);
+    hosts[2].run_ok(&["recover", "force-single", "--sole-survivor"]);
+    hosts[2].spawn();
+    until(|| as_shop(&hosts[2], &["put", "/order", "recovered"]));
+
+    hosts[..2].iter_mut().for_each(Member::spawn);
+    for host in &hosts {
+        until(|| {
+            let value = as_shop(host, &["get", "/order"])?;
+            value.contains("recovered").then_some(()).ok_or(value)
+        });
+    }
+    assert!(hosts[0].data_dir.join("replaced/kept-1").exists());
+}
+
+#[test]
+#[ignore = "slow tier: long"]
 fn site_that_lost_all_data_waits_for_a_restore_or_a_request() {
     let dir = TestDir::new("formation-loss");
     let keys = BackupKeys::new(&dir);

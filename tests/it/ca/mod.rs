@@ -14,6 +14,7 @@ mod enroll;
 mod file_permissions;
 mod first_start;
 mod formation;
+mod former_members;
 mod going_back;
 mod invalid_arguments;
 mod invalid_pki_dir;

@@ -14,7 +14,8 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use kvorum_core::MemberId;
 use kvorum_core::membership::PeerUrl;
 use kvorum_proto::kvorumpb::{
-    FormationRequest, FormationResponse, HandshakeRejection, JoinRequest, JoinResponse,
+    FormationRequest, FormationResponse, HandshakeRejection, HandshakeRequest, JoinRequest,
+    JoinResponse,
 };
 use prost::Message as _;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, BufReader};
@@ -173,12 +174,16 @@ pub(crate) async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
 }
 
 fn with_handshake<Q>(state: &TransportState, to: Option<MemberId>, message: Q) -> Request<Q> {
-    let hello = MetadataValue::from_bytes(&state.hello(to).encode_to_vec());
     let mut request = Request::new(message);
+    set_handshake(&mut request, &state.hello(to));
+    request
+}
+
+pub(crate) fn set_handshake<Q>(request: &mut Request<Q>, hello: &HandshakeRequest) {
+    let hello = MetadataValue::from_bytes(&hello.encode_to_vec());
     request
         .metadata_mut()
         .insert_bin("kvorum-handshake-bin", hello);
-    request
 }
 
 /// Sends only the handshake for `to` to the removed member at its address, which then calls back and learns of its

@@ -14,6 +14,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use kvorum_core::MemberId;
 use kvorum_core::replica::PeerChannel;
 use kvorum_net::stream_socket::Acceptor;
+use kvorum_proto::kvorumpb::peer_request::Request as RequestBody;
 use kvorum_proto::kvorumpb::{
     FormationRequest, FormationResponse, HandshakeRejection as Reason, HandshakeRequest,
     JoinRequest, JoinResponse, PeerMessage, PeerPong, PeerRequest, PeerResponse, SnapshotPart,
@@ -484,8 +485,16 @@ impl PeerTransport for PeerService {
         request: Request<PeerRequest>,
     ) -> Result<Response<PeerResponse>, Status> {
         let from = self.check(request.metadata(), CallKind::Request)?;
+        let request = request.into_inner();
+        if let Some(RequestBody::Rival(request)) = &request.request
+            && let Some(sender) = self.certified_member()
+        {
+            let response = rpc::handle_rival(&self.state, request.clone(), sender);
+            return response.await.map(Response::new);
+        }
+
         let certified = from.is_some() && self.certified_member().is_some();
-        let response = rpc::handle_request(&self.state, from, certified, request.into_inner());
+        let response = rpc::handle_request(&self.state, from, certified, request);
         Ok(Response::new(response.await))
     }
 

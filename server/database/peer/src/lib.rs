@@ -67,7 +67,7 @@ use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::replica::{PeerBuild, PeerChannel};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
-    FormationRequest, PeerMessage, PeerRequest, RaftMessage,
+    FormationRequest, MemberHost, PeerMessage, PeerRequest, PeerRivalRequest, RaftMessage,
     formation_response::Result as FormationResult, peer_response::Response as ResponseBody,
 };
 use prometheus::Registry;
@@ -83,7 +83,7 @@ pub use handshake::{PeerIdentity, own_build};
 pub use history_feed::HistoryFeed;
 pub use kvorum_pki::tls::{CertificateFileError, CertificateFiles};
 pub use releases::{EARLIEST_PEER, OUTDATED_ADVICE, is_outdated};
-pub use requests::{HostRequest, IncomingFormation, IncomingJoin, JoinOrigin};
+pub use requests::{HostRequest, IncomingFormation, IncomingJoin, IncomingRival, JoinOrigin};
 pub use requests::{IncomingRequest, PeerRequestError};
 use runtime_thread::RuntimeThread;
 use send_queue::SendQueue;
@@ -321,6 +321,16 @@ impl Peers {
     ) -> Result<FormationResult, TransportError> {
         let response = connection::send_formation_request(&self.state, url, request).await?;
         response.result.ok_or(TransportError::EmptyResponse)
+    }
+
+    /// Sends a request to a member with the same CA, whichever cluster it belongs to, from the current runtime. Only the
+    /// TLS handshake has a timeout.
+    pub async fn query_rival(
+        &self,
+        url: &str,
+        request: PeerRivalRequest,
+    ) -> Result<MemberHost, TransportError> {
+        rpc::query_rival(&self.state, url, request).await
     }
 
     /// Records whether the declared host of the peer `id` has another bootstrap secret. A connection clears that.

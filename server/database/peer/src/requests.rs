@@ -8,8 +8,8 @@ use kvorum_proto::kvorumpb::formation_response::Result as FormationResult;
 use kvorum_proto::kvorumpb::join_response::Result as JoinResult;
 use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
 use kvorum_proto::kvorumpb::{
-    FormationRequest, FormationResponse, JoinRequest, JoinResponse, PeerRejectionCode, PeerRequest,
-    PeerResponse,
+    FormationRequest, FormationResponse, JoinRequest, JoinResponse, MemberHost, PeerRejectionCode,
+    PeerRequest, PeerResponse, PeerRivalRequest,
 };
 use tokio::sync::oneshot;
 
@@ -119,8 +119,24 @@ impl IncomingFormation {
     }
 }
 
-/// Request of a host that is not a member.
+/// Request received from a member with the same CA, whichever cluster it belongs to. Dropping it rejects the request.
+pub struct IncomingRival {
+    pub request: PeerRivalRequest,
+    /// Member that the sender's certificate names.
+    pub from: MemberId,
+    pub(crate) responder: oneshot::Sender<MemberHost>,
+}
+
+impl IncomingRival {
+    pub fn respond(self, state: MemberHost) {
+        // If the sender has disconnected, it will query again.
+        let _ = self.responder.send(state);
+    }
+}
+
+/// Request of a host that need not be a member.
 pub enum HostRequest {
     Join(IncomingJoin),
     Formation(IncomingFormation),
+    Rival(IncomingRival),
 }

@@ -7,20 +7,22 @@ use std::time::Duration;
 
 use kvorum_core::MemberId;
 use kvorum_core::membership::PeerUrl;
+use kvorum_proto::kvorumpb::peer_request::Request as RequestBody;
 use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
 use kvorum_proto::kvorumpb::{
-    FormationRequest, FormationResponse, HandshakeRejection, JoinRequest, JoinResponse,
-    PeerRejectionCode, PeerRequest, PeerResponse,
+    FormationRequest, FormationResponse, HandshakeRejection, HandshakeRequest, JoinRequest,
+    JoinResponse, MemberHost, PeerRejectionCode, PeerRequest, PeerResponse, PeerRivalRequest,
 };
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Status;
 
-use crate::connection::{PeerClient, call, rejection};
+use crate::connection::{PeerClient, call, rejection, set_handshake};
 use crate::error::TransportError;
 use crate::outbound::jittered;
 use crate::requests::{
-    HostRequest, IncomingFormation, IncomingJoin, IncomingRequest, JoinOrigin, PeerRequestError,
+    HostRequest, IncomingFormation, IncomingJoin, IncomingRequest, IncomingRival, JoinOrigin,
+    PeerRequestError,
 };
 use crate::tls::FormationOptions;
 use crate::transport_state::TransportState;
@@ -93,6 +95,57 @@ pub(crate) async fn handle_formation(
         })
     })
     .await
+}
+
+/// Like [`handle_join`], for a member that may belong to another cluster.
+pub(crate) async fn handle_rival(
+    state: &TransportState,
+    request: PeerRivalRequest,
+    from: MemberId,
+) -> Result<PeerResponse, Status> {
+    let incoming = |responder| {
+        HostRequest::Rival(IncomingRival {
+            request,
+            from,
+            responder,
+        })
+    };
+    Ok(PeerResponse {
+        response: Some(ResponseBody::Rival(forward(state, incoming).await?)),
+        ..PeerResponse::default()
+    })
+}
+
+/// Sends a request to the member that it names, and returns its state. The handshake names no cluster, or a member of
+/// another one would reject the call.
+pub(crate) async fn query_rival(
+    state: &TransportState,
+    url: &str,
+    request: PeerRivalRequest,
+) -> Result<MemberHost, TransportError> {
+    let url = PeerUrl::parse(url).map_err(|_| TransportError::InvalidUrl)?;
+    let expected = MemberId(request.member_id);
+    let hello = HandshakeRequest {
+        cluster_id: 0,
+        from: 0,
+        ..state.hello(None)
+    };
+
+    let request = PeerRequest {
+        request: Some(RequestBody::Rival(request)),
+    };
+    let invoke = |mut client: PeerClient, mut request| async move {
+        set_handshake(&mut request, &hello);
+        client.request(request).await
+    };
+    let called = call(state, &url, None, request, invoke).await?;
+
+    let certified = called.certificate.and_then(|presented| presented.member);
+    match called.response.response {
+        _ if certified != Some(expected) => Err(TransportError::NotMemberCertificate),
+        Some(ResponseBody::Rival(member)) => Ok(member),
+        _ => Err(TransportError::EmptyResponse),
+    }
 }
 
 async fn forward<R>(

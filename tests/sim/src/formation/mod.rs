@@ -14,7 +14,9 @@ use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 
 use kvorum_core::MemberId;
-use kvorum_core::formation::{Applicant, DeclaredHost, HostList, HostState, Step, plan_admission};
+use kvorum_core::formation::{
+    Applicant, DeclaredHost, Evidence, HostList, HostState, Step, plan_admission,
+};
 use kvorum_core::membership::Role;
 use kvorum_oracle::generate::SeededRandom;
 use kvorum_proto::kvorumpb::{HostAdmission, MemberChange, MemberHost, MemberOp, member_op};
@@ -324,9 +326,11 @@ impl Site {
             }
             Phase::Decided(Step::Wait(_)) => {}
             Phase::Decided(Step::Inspect) => {
-                let evidence = self.hosts[host]
-                    .has_evidence
-                    .then(|| "certificates".to_owned());
+                let evidence = if self.hosts[host].has_evidence {
+                    Evidence::Found("certificates".to_owned())
+                } else {
+                    Evidence::None
+                };
                 applicant.consent(evidence, NonZeroU64::MIN | self.rng.any());
             }
             Phase::Decided(Step::Join(members)) => {

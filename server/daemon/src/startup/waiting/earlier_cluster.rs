@@ -2,22 +2,63 @@
 //! would present an empty store to clients that expect their data.
 
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
 use kvorum_backup::{BackupTarget, find_backups};
+use kvorum_core::formation::Evidence;
 use kvorum_pki::recovery_key::BackupKey;
 use kvorum_pki::text_file;
-use tracing::warn;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
 
 use crate::config::HostSettings;
 use crate::error_chain::error_chain;
 
-const TARGET_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for which a round waits for the search of the backup target.
+const RESULT_WAIT: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Describes the evidence, if there is any.
-pub(super) async fn find(settings: &HostSettings) -> Option<String> {
+/// The search of the backup target runs in the background, however long it takes. Meanwhile, the host must still join a
+/// cluster that appears, and follow `kvorum init --start-empty`.
+#[derive(Default)]
+pub(super) struct Search {
+    running: Option<JoinHandle<Result<Option<BackupTarget>>>>,
+    last_error: Option<String>,
+}
+
+impl Search {
+    pub(super) async fn run(&mut self, settings: &HostSettings) -> Evidence {
+        if let Some(dir) = find_certificate_dir(settings) {
+            return Evidence::Found(format!("{dir} has the certificate of an earlier CA"));
+        }
+        let Some(target) = &settings.backup.target else {
+            return Evidence::None;
+        };
+
+        let running = self.running.get_or_insert_with(|| {
+            let delay = self.last_error.as_ref().map(|_| RETRY_DELAY);
+            let key_file = settings.backup.key_file.as_ref().map(PathBuf::from);
+            tokio::spawn(backups(target.clone(), key_file, delay.unwrap_or_default()))
+        });
+        if let Ok(ended) = timeout(RESULT_WAIT, running).await {
+            *self = Self::default();
+            match ended.unwrap_or_else(|error| Err(error.into())) {
+                Ok(None) => return Evidence::None,
+                Ok(Some(folder)) => {
+                    return Evidence::Found(format!("{folder} has backups of this site"));
+                }
+                Err(error) => self.last_error = Some(error_chain(&error)),
+            }
+        }
+
+        let pending = || "the search has not finished yet".to_owned();
+        Evidence::Unreadable(self.last_error.clone().unwrap_or_else(pending))
+    }
+}
+
+fn find_certificate_dir(settings: &HostSettings) -> Option<&String> {
     let mut dirs = settings
         .applications
         .iter()
@@ -28,32 +69,20 @@ pub(super) async fn find(settings: &HostSettings) -> Option<String> {
             matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
         })
     };
-    if let Some(dir) = dirs.find(has_ca) {
-        return Some(format!("{dir} has the certificate of an earlier CA"));
-    }
-
-    // A site must be able to start without its uplink, so an unreachable target is no evidence.
-    let target = settings.backup.target.as_ref()?;
-    let listed = tokio::time::timeout(TARGET_TIMEOUT, backups(settings, target.clone())).await;
-    let folder = listed
-        .unwrap_or_else(|elapsed| Err(elapsed.into()))
-        .unwrap_or_else(|error| {
-            warn!(
-                target,
-                error = error_chain(&error),
-                "failed to search the backup target for an earlier cluster"
-            );
-            None
-        });
-    folder.map(|folder| format!("{folder} has backups of this site"))
+    dirs.find(has_ca)
 }
 
-async fn backups(settings: &HostSettings, target: String) -> Result<Option<BackupTarget>> {
+async fn backups(
+    target: String,
+    key_file: Option<PathBuf>,
+    delay: Duration,
+) -> Result<Option<BackupTarget>> {
+    sleep(delay).await;
+
     // The key identifies this site's backups. If it is missing or invalid, any backup in the target counts as evidence.
     // An invalid key is reported later, by the running member.
-    let key_file = settings.backup.key_file.as_ref();
     let key: Option<BackupKey> =
-        key_file.and_then(|path| text_file::read_to_string(path).ok()?.parse().ok());
+        key_file.and_then(|path| text_file::read_to_string(&path).ok()?.parse().ok());
 
     let target = tokio::task::spawn_blocking(move || BackupTarget::open(&target)).await??;
     Ok(find_backups(&target, key.as_ref(), None).await?)

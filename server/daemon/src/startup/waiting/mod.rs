@@ -114,6 +114,7 @@ async fn form(
     }
     tokio::spawn(report_to_systemd(shown));
 
+    let mut search = earlier_cluster::Search::default();
     let started = Instant::now();
     let mut has_warned = false;
     let mut pause = PAUSE_MIN;
@@ -135,7 +136,7 @@ async fn form(
                     host.start_empty();
                 }
                 let round = host
-                    .run_round(dir, async || earlier_cluster::find(settings).await)
+                    .run_round(dir, async || search.run(settings).await)
                     .await;
                 match round.map_err(|error| failure::inaccessible(settings, &error, false))? {
                     FormationProgress::Joined => {

@@ -56,6 +56,9 @@ fn headline(reason: &WaitReason) -> String {
         WaitReason::EarlierCluster(name, evidence) => {
             format!("neither has any other, but this site has had a cluster: on {name}, {evidence}")
         }
+        WaitReason::UnreadableTarget(name, reason) => format!(
+            "waits until {name} can read the backup target, which may have this site's data: {reason}"
+        ),
         WaitReason::OldFiles(name) => {
             format!("{name} has the files of an earlier cluster, which cannot run")
         }
@@ -114,6 +117,10 @@ fn advice(reason: &WaitReason, responses: &Responses, own_list: &str) -> Vec<Str
         WaitReason::EarlierCluster(..) => {
             "To get its data back, run `kvorum restore --recovery-key FILE --original-is-gone` on one host that is not an \
              arbiter. To start without it, run `kvorum init --start-empty` on one host. The others then join."
+        }
+        WaitReason::UnreadableTarget(..) => {
+            "The hosts continue by themselves once they can read it. For a new site, create its folder on the mounted \
+             disk or share. To start without checking for backups, run `kvorum init --start-empty` on one host."
         }
         WaitReason::OldFiles(_) => "Run `kvorum status` there.",
         WaitReason::NoConsent(_) => "If this lasts, run `kvorum status` there.",

@@ -31,6 +31,16 @@ pub enum Step {
     Wait(WaitReason),
 }
 
+/// Result of a host's search for evidence that the site has had a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Evidence {
+    None,
+    /// Describes what was found.
+    Found(String),
+    /// Says why the backup target, which may have backups, cannot be read.
+    Unreadable(String),
+}
+
 /// Why a host neither joins nor creates a cluster. Hosts are given by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WaitReason {
@@ -44,6 +54,8 @@ pub enum WaitReason {
     DifferentList(String, String),
     /// The named host has found evidence of an earlier cluster, which the second field describes.
     EarlierCluster(String, String),
+    /// The named host cannot read the backup target, for the reason in the second field.
+    UnreadableTarget(String, String),
     /// The named host has the files of a member that cannot run.
     OldFiles(String),
     /// The local host has unusable files, and too few hosts serve one cluster for it to be readmitted.
@@ -61,6 +73,8 @@ pub struct Applicant {
     own: EmptyHost,
     /// Consents of all hosts in the previous round, if it allowed a new cluster.
     previous: Option<Vec<u64>>,
+    /// True if the previous round has waited while this host's search was incomplete.
+    must_search_again: bool,
     /// What this host's unusable files show, if it has any.
     old: Option<OldMember>,
 }
@@ -82,6 +96,7 @@ impl Applicant {
             hosts,
             own,
             previous: None,
+            must_search_again: false,
             old: None,
         }
     }
@@ -112,11 +127,14 @@ impl Applicant {
         self.hosts.iter().filter(|host| host.name != self.own.name)
     }
 
-    /// Completes [`Step::Inspect`]. `earlier_cluster` describes the evidence of an earlier cluster on this host, if
-    /// there is any. The host publishes `random` as its consent to the creation of a cluster, so that number must never
-    /// be used again.
-    pub fn consent(&mut self, earlier_cluster: Option<String>, random: NonZeroU64) {
-        self.own.earlier_cluster = earlier_cluster.unwrap_or_default();
+    /// Completes [`Step::Inspect`]. The host publishes `random` as its consent to the creation of a cluster, so that number
+    /// must never be used again.
+    pub fn consent(&mut self, evidence: Evidence, random: NonZeroU64) {
+        self.own.is_target_unreadable = matches!(evidence, Evidence::Unreadable(_));
+        self.own.earlier_cluster = match evidence {
+            Evidence::None => String::new(),
+            Evidence::Found(text) | Evidence::Unreadable(text) => text,
+        };
         self.own.consent = random.get();
     }
 
@@ -161,12 +179,13 @@ impl Applicant {
                 return step;
             }
         };
-        if self.own.consent == 0 {
+        if std::mem::take(&mut self.must_search_again) || self.own.consent == 0 {
             return Step::Inspect;
         }
 
         let all = [&[&self.own], &others[..]].concat();
         if let Some(reason) = objection(&all) {
+            self.must_search_again = self.own.is_target_unreadable;
             return Step::Wait(reason);
         }
 
@@ -249,12 +268,15 @@ fn objection(all: &[&EmptyHost]) -> Option<WaitReason> {
 
     let is_overruled =
         all.iter().any(|host| host.start_empty) || mutants::on(Mutant::CreatedDespiteEvidence);
-    let witness = all.iter().find(|host| !host.earlier_cluster.is_empty());
+    let witnesses = all.iter().filter(|host| !host.earlier_cluster.is_empty());
+    let witness = witnesses.min_by_key(|host| host.is_target_unreadable);
     if let Some(host) = witness.filter(|_| !is_overruled) {
-        return Some(WaitReason::EarlierCluster(
-            host.name.clone(),
-            host.earlier_cluster.clone(),
-        ));
+        let (name, text) = (host.name.clone(), host.earlier_cluster.clone());
+        return Some(if host.is_target_unreadable {
+            WaitReason::UnreadableTarget(name, text)
+        } else {
+            WaitReason::EarlierCluster(name, text)
+        });
     }
 
     let undecided: Vec<_> = all
@@ -300,7 +322,7 @@ mod tests {
 
         let mut creator = Applicant::new(hosts, "a");
         assert_eq!(creator.decide(&round(1)), Step::Inspect);
-        creator.consent(None, NonZeroU64::MIN);
+        creator.consent(Evidence::None, NonZeroU64::MIN);
         let pending = WaitReason::Creator("a".into());
         assert_eq!(creator.decide(&round(1)), Step::Wait(pending.clone()));
 
@@ -331,6 +353,19 @@ mod tests {
             returning.decide(&[member(1), member(2)]),
             Step::Wait(WaitReason::TwoClusters("b".into(), "c".into()))
         );
+
+        // An unreadable target is searched again after each round that has waited for it.
+        let mut blind = creator.clone();
+        let two = NonZeroU64::MIN.saturating_add(1);
+        blind.consent(Evidence::Unreadable("down".into()), two);
+        let mut overruled = blind.clone();
+        let unreadable = WaitReason::UnreadableTarget("a".into(), "down".into());
+        assert_eq!(blind.decide(&round(1)), Step::Wait(unreadable));
+        assert_eq!(blind.decide(&round(1)), Step::Inspect);
+
+        overruled.start_empty();
+        overruled.decide(&round(1));
+        assert_eq!(overruled.decide(&round(1)), Step::Create);
 
         assert_eq!(creator.decide(&round(1)), Step::Create);
 

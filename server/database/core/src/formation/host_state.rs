@@ -16,6 +16,15 @@ pub enum HostState {
 }
 
 impl HostState {
+    /// Returns its member, if it runs one.
+    #[must_use]
+    pub const fn member(&self) -> Option<&MemberHost> {
+        match self {
+            Self::Member(member) => Some(member),
+            _ => None,
+        }
+    }
+
     /// Returns its member, if that serves clients.
     pub(super) const fn serving(&self) -> Option<&MemberHost> {
         match self {

@@ -14,10 +14,12 @@ mod join_plan;
 mod readmission;
 mod split_brain;
 
-pub use applicant::{Applicant, Step, WaitReason};
+pub use applicant::{Applicant, Evidence, Step, WaitReason};
 pub use host_list::{DeclaredHost, HostList, HostListError};
 pub use host_state::HostState;
 pub(crate) use join_plan::audit_op;
 pub use join_plan::{ADMISSION_ACTOR, plan_admission};
 pub use readmission::{Disposal, OldMember, ReadmissionCause, SuspectedLoss};
-pub use split_brain::{MajorityRejection, rejection_by_majority, split_brain_winner};
+pub use split_brain::{
+    FORMER_CLUSTER_RECORD, MajorityRejection, is_rival, rejection_by_majority, split_brain_winner,
+};

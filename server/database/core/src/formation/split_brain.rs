@@ -1,40 +1,99 @@
-//! What a member does when other declared hosts run a second cluster with its CA, or a cluster that rejects it.
+//! What a member does when other hosts run a second cluster with its CA, or a cluster that rejects it.
 //!
-//! Declared hosts never create a second cluster, but an administrator can: by restoring on two hosts, or by a restore or a
-//! recovery whose old members return. Both clusters have the same CA, so clients cannot tell them apart. Their cluster
+//! Hosts never create a second cluster by themselves, but an administrator can: by restoring on two hosts, or by a restore or
+//! a recovery whose old members return. Both clusters have the same CA, so clients cannot tell them apart. Their cluster
 //! IDs differ, so their members never meet as Raft peers.
 //!
-//! **Invariant: of two serving clusters that reach each other, exactly one stops.** Neither history is known to be the
-//! right one, so the larger cluster stays. A single stray host then cannot stop a site.
+//! **Invariant: of two serving clusters that reach each other, exactly one stops.** A cluster that returns after it was
+//! replaced is outdated, so it stops. Otherwise, neither history is known to be the right one, and the larger cluster stays.
+//! A single stray host then cannot stop a site that is running.
+
+use std::cmp::Reverse;
 
 use kvorum_proto::kvorumpb::MemberHost;
 
 use super::host_state::{HostState, is_same_cluster};
 
+/// Task record with a `FormerCluster`. Only a recovery or a restore writes it.
+pub const FORMER_CLUSTER_RECORD: &str = "former-cluster";
+
+/// If a replaced cluster has served this much longer than its successor, then the successor is the one that returns, as
+/// the forgotten host of a test does. Hosts that boot after one power failure are closer together.
+const HEAD_START_MS: u64 = 3_600_000;
+
+/// One of two clusters, as far as its members have responded.
+#[derive(Default)]
+struct Side {
+    id: u64,
+    size: usize,
+    is_serving: bool,
+    /// True if a member runs 0.5.0, which compares only sizes and IDs.
+    has_old_member: bool,
+    serving_ms: u64,
+    recovered_unix_ms: i64,
+    recovered_ago_ms: u64,
+}
+
+impl Side {
+    fn of(cluster: &MemberHost, hosts: &[HostState]) -> Self {
+        let mut side = Self {
+            id: cluster.cluster_id,
+            ..Self::default()
+        };
+
+        let members = hosts.iter().filter_map(HostState::member);
+        for member in members.filter(|member| is_same_cluster(member, cluster)) {
+            side.size += 1;
+            side.is_serving |= member.is_serving;
+            side.has_old_member |= member.serving_ms.is_none();
+            side.serving_ms = side.serving_ms.max(member.serving_ms());
+            side.recovered_unix_ms = side.recovered_unix_ms.max(member.recovered_unix_ms);
+            side.recovered_ago_ms = side.recovered_ago_ms.max(member.recovered_ago_ms);
+        }
+        side
+    }
+
+    /// Returns `true` if `other` has replaced this cluster, and this one has not served throughout.
+    fn returns_after(&self, other: &Self) -> bool {
+        let head_start_ms = other.serving_ms.saturating_add(HEAD_START_MS);
+        self.recovered_unix_ms < other.recovered_unix_ms
+            && self.serving_ms <= other.recovered_ago_ms.min(head_start_ms)
+    }
+}
+
 /// Returns the ID of the cluster for which the member `own` must be fenced, if there is one.
 ///
-/// `hosts` has the state of every declared host, including this one.
+/// `hosts` has the state of every host of the site, including this one.
 #[must_use]
 pub fn split_brain_winner(own: &MemberHost, hosts: &[HostState]) -> Option<u64> {
-    let members = hosts.iter().filter_map(|state| match state {
-        HostState::Member(member) if member.domain == own.domain => Some(member),
-        _ => None,
-    });
-    let size = |id: u64| {
-        members
-            .clone()
-            .filter(|member| member.cluster_id == id)
-            .count()
-    };
-    let rank = |id: u64| (size(id), id);
+    let ours = Side::of(own, hosts);
+    let wins = |theirs: &Side| {
+        let is_dated = !ours.has_old_member && !theirs.has_old_member;
+        if is_dated && (ours.returns_after(theirs) || theirs.returns_after(&ours)) {
+            return ours.returns_after(theirs);
+        }
 
-    // Without a quorum, this member may be cut off from the rest of its cluster. Only a majority is then certain to be
-    // the larger one.
-    let is_superior = |id: &u64| {
-        rank(*id) > rank(own.cluster_id) && (own.is_serving || 2 * size(*id) > hosts.len())
+        // In a tie, the cluster that was there first stays.
+        let rank = |side: &Side| {
+            let recovered = is_dated.then_some(side.recovered_unix_ms);
+            (side.size, Reverse(recovered), side.id)
+        };
+        // Without a quorum, this member may be cut off from the rest of its cluster. Only a majority is then certain to be
+        // the larger one.
+        let is_certain = own.is_serving || 2 * theirs.size > hosts.len();
+        theirs.is_serving && is_certain && rank(theirs) > rank(&ours)
     };
-    let serving = members.clone().filter(|member| member.is_serving);
-    serving.map(|member| member.cluster_id).find(is_superior)
+
+    let members = hosts.iter().filter_map(HostState::member);
+    let rivals = members.filter(|member| is_rival(member, own));
+    let winner = rivals.map(|rival| Side::of(rival, hosts)).find(wins)?;
+    Some(winner.id)
+}
+
+/// Returns `true` if two members have the same CA, but belong to different clusters.
+#[must_use]
+pub fn is_rival(first: &MemberHost, second: &MemberHost) -> bool {
+    first.domain == second.domain && first.cluster_id != second.cluster_id
 }
 
 /// Why a member's files are rejected by the cluster that a majority of the declared hosts serves.
@@ -85,6 +144,41 @@ mod tests {
     use super::*;
 
     const HOSTS: u32 = 5;
+
+    /// Cluster 2 has replaced cluster 1. Times are in minutes.
+    #[test]
+    fn replaced_cluster_stops_unless_it_has_served_throughout() {
+        const MINUTE_MS: u64 = 60_000;
+        let member = |cluster_id, serving: Option<u64>, recovered_ago: u64| MemberHost {
+            cluster_id,
+            is_serving: serving != Some(0),
+            serving_ms: serving.map(|minutes| minutes * MINUTE_MS),
+            recovered_unix_ms: i64::from(cluster_id == 2),
+            recovered_ago_ms: recovered_ago * MINUTE_MS,
+            ..MemberHost::default()
+        };
+
+        for (what, old, new, ago, stopped) in [
+            ("returns", vec![Some(1), Some(1)], vec![9], 10, 1),
+            ("returns alone", vec![Some(0)], vec![9], 10, 1),
+            ("boots first", vec![Some(5), Some(5)], vec![0], 9000, 1),
+            ("never stopped", vec![Some(99), Some(1)], vec![9], 10, 2),
+            ("is as large", vec![Some(99), Some(99)], vec![9, 9], 10, 2),
+            ("is smaller", vec![Some(99), Some(99)], vec![9; 3], 10, 1),
+            ("meets a stray", vec![Some(99), Some(99)], vec![0], 9000, 2),
+            ("runs 0.5.0", vec![None, None], vec![9], 10, 2),
+        ] {
+            let old = old.into_iter().map(|serving| member(1, serving, 0));
+            let new = new.into_iter().map(|serving| member(2, Some(serving), ago));
+            let members = Vec::from_iter(old.chain(new));
+            let hosts = Vec::from_iter(members.iter().cloned().map(HostState::Member));
+
+            for own in &members {
+                let stops = split_brain_winner(own, &hosts).is_some();
+                assert_eq!(stops, own.cluster_id == stopped, "the old cluster {what}");
+            }
+        }
+    }
 
     /// Every assignment of five hosts to two clusters, one with another CA, or none, with and without a quorum.
     #[test]

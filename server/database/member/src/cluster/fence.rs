@@ -27,7 +27,28 @@ pub fn set(member: &str, options: &MemberOptions, reason: &str) -> String {
         )
     };
 
-    if let Err(error) = Marker::Fenced.set(dir, &text) {
+    persist(options, text)
+}
+
+/// Like [`set`], for a member that gives way to a second cluster of its site, which does not list it.
+pub fn set_for_other_cluster(options: &MemberOptions, reason: &str) -> String {
+    let text = if options.declaration() == Declaration::Listed {
+        format!("{reason}. This member is fenced")
+    } else {
+        format!(
+            "{reason}. This member is fenced. Keep this directory: it may hold writes that the other cluster lacks. To \
+             join that cluster, run `kvorum token create` on one of its members, and run the printed command here with \
+             --replace-files. To continue with this member's data instead, stop that cluster, and run `kvorum recover \
+             force-single --sole-survivor --data-dir {}`",
+            shell_quote(&options.data_dir.display().to_string())
+        )
+    };
+
+    persist(options, text)
+}
+
+fn persist(options: &MemberOptions, text: String) -> String {
+    if let Err(error) = Marker::Fenced.set(&options.data_dir, &text) {
         tracing::error!(%error, "failed to persist the fence");
     }
     text

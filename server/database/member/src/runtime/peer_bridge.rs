@@ -178,6 +178,9 @@ fn handle_request(shared: &Arc<MemberState>, mut incoming: IncomingRequest) {
             }
             return;
         }
+        Some(RequestBody::Rival(_)) => {
+            ResponseBody::Rejected("this request requires a certificate of the cluster CA".into())
+        }
         Some(RequestBody::Console(_)) | None => {
             ResponseBody::Rejected("the request is empty".into())
         }

@@ -5,6 +5,8 @@ use kvorum_core::auth::AuthStore;
 use kvorum_core::backend::MetadataWrite;
 use kvorum_core::ca::CaState;
 use kvorum_core::console::ConsoleStore;
+use kvorum_core::feature_level::FeatureLevel;
+use kvorum_core::membership::ClusterMembership;
 use kvorum_pki::age_keys::PublicKey;
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_pki::seal::ClusterKey;
@@ -30,6 +32,8 @@ pub struct SiteState {
     pub ca: CaState,
     /// Cluster settings and the [`SITE_RECORD`].
     pub console: ConsoleStore,
+    /// The members. A snapshot has them in a table of etcd's instead.
+    pub members: ClusterMembership,
     envelope: Bytes,
 }
 
@@ -41,7 +45,8 @@ impl SiteState {
         for (key, value) in rows {
             let is_known = state.auth.restore(key, value)
                 || state.ca.restore(key, value)
-                || state.console.restore(key, value);
+                || state.console.restore(key, value)
+                || state.members.restore(key, value);
             if !is_known && key == ENVELOPE_ROW {
                 state.envelope = value.clone();
             }
@@ -57,7 +62,7 @@ impl SiteState {
             auth: auth.clone(),
             ca: ca.clone(),
             console: console.clone(),
-            envelope: Bytes::new(),
+            ..Self::default()
         }
     }
 
@@ -124,6 +129,11 @@ impl MaintenanceHandle<'_> {
     pub fn state_rows(self) -> StateRows {
         let mut all = native_rows(&self.handle.ca_state(), &self.handle.console());
         all.extend(rows(self.handle.auth().store().to_metadata_writes()));
+
+        if self.handle.feature_level().level >= FeatureLevel::V0_6 {
+            let members = ClusterMembership::initial(self.handle.members().into_iter());
+            all.extend(rows(members.to_metadata_writes()));
+        }
         all
     }
 

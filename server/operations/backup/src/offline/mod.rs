@@ -5,6 +5,7 @@
 //! `replay` applies its log in memory, and `recover` forces a new cluster.
 
 mod ca;
+mod former_cluster;
 mod initial_state;
 mod inspect;
 mod old_files;
@@ -19,6 +20,7 @@ pub use kvorum_storage::temp_file::new_path as temp_file;
 pub use kvorum_storage::verify::{VerifyReport, verify};
 
 pub use ca::has_cluster_ca;
+pub(crate) use former_cluster::former_cluster_writes;
 pub(crate) use initial_state::conf_state;
 pub use initial_state::initial_metadata;
 pub(crate) use inspect::OfflineMember;

@@ -30,6 +30,7 @@ use kvorum_storage::{
 use kvorum_trust::has_certificate_for;
 use kvorum_types::Timestamp;
 
+use super::former_cluster::former_cluster_writes;
 use super::initial_state::initial_metadata;
 use super::inspect::OfflineMember;
 use super::recovered_access::RecoveredAccess;
@@ -266,6 +267,14 @@ fn make_sole_member(
         .writes
         .extend(event_writes(&files, &replay.machine, revision)?);
     metadata.writes.extend(access.writes);
+    if cluster_id != old_cluster_id && replay.machine.ca().is_initialized() {
+        let members = replay.machine.members().iter();
+        let others = members.filter(|member| member.id != member_id.0).cloned();
+        let console = replay.machine.console();
+        metadata
+            .writes
+            .extend(former_cluster_writes(others.collect(), console));
+    }
     files.state.flush(records.into_iter(), &metadata)?;
     files.log.clear_loss()?;
 

@@ -6,9 +6,9 @@ use kvorum_core::auth::AuthStore;
 use kvorum_core::backend::MetadataWrite;
 use kvorum_core::ca::CaState;
 use kvorum_core::console::ConsoleStore;
-use kvorum_etcd_files::bbolt::{ChecksumPolicy, SnapshotItem, read_snapshot};
+use kvorum_etcd_files::bbolt::{ChecksumPolicy, SnapshotItem, SnapshotTables, read_snapshot};
 use kvorum_member::settings::seal_purpose;
-use kvorum_member::{SITE_RECORD, SiteState, StateRows};
+use kvorum_member::{SITE_RECORD, SiteState};
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_pki::seal::{self, ClusterKey};
 use kvorum_proto::AuditOperation;
@@ -23,7 +23,7 @@ use kvorum_types::Timestamp;
 
 use super::options::{RestoreOptions, SiteOptions};
 use crate::keys::{KEY_RECORD, MemberKeys};
-use crate::offline::{OfflineError, open, reject_database_copy, rejected};
+use crate::offline::{OfflineError, former_cluster_writes, open, reject_database_copy, rejected};
 
 const CA_NOT_RESTORED: &str = "the cluster CA and the stored secrets were not restored: the new cluster creates its own \
                                CA, and rejects certificates of the old one. To keep them, use `kvorum restore \
@@ -54,12 +54,12 @@ pub(super) fn read_site_state(file: &Path) -> Result<SiteState, OfflineError> {
 
 /// Writes the member's `pki/`, and returns the rows of the CA and the settings. Adds to `notes` what is not restored.
 pub(super) fn restore_site(
-    snapshot_rows: &StateRows,
+    snapshot: &SnapshotTables,
     options: &RestoreOptions,
     own: &Member,
     notes: &mut Vec<String>,
 ) -> Result<Vec<MetadataWrite>, OfflineError> {
-    let in_snapshot = SiteState::decode(snapshot_rows);
+    let in_snapshot = SiteState::decode(&snapshot.native_rows);
     let (state, cluster_key) = match &options.site {
         Some(site) => (&site.access.site, site.access.cluster_key.clone()),
         None => (
@@ -82,6 +82,11 @@ pub(super) fn restore_site(
     }
 
     if let Some(site) = &options.site {
+        if cluster_key.is_some() {
+            let members = former_members(state, snapshot);
+            writes.extend(former_cluster_writes(members, &state.console));
+        }
+
         let mut settings = settings(state, site, cluster_key.as_ref())?;
         // The restored member is the only one.
         let own_name = Some(Value::Text(own.name.clone()));
@@ -102,6 +107,22 @@ pub(super) fn restore_site(
         ));
     }
     Ok(writes)
+}
+
+/// Returns the members in the latest state, and those of the snapshot, which is all that backups of 0.5.0 record.
+fn former_members(latest: &SiteState, snapshot: &SnapshotTables) -> Vec<Member> {
+    let mut members = Vec::from_iter(latest.members.iter().cloned());
+    for member in &snapshot.members {
+        if members.iter().all(|known| known.id != member.id) {
+            members.push(Member {
+                id: member.id,
+                name: member.name.clone(),
+                peer_urls: member.peer_urls.clone(),
+                ..Member::default()
+            });
+        }
+    }
+    members
 }
 
 /// Returns the rows that start the audit log with the restore. Without them, nothing shows that the data went back in time.

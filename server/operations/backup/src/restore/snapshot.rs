@@ -319,8 +319,7 @@ impl RestoreJob {
                     .to_metadata_writes(),
             );
         }
-        let rows = &summary.tables.native_rows;
-        writes.extend(restore_site(rows, options, own, &mut notes)?);
+        writes.extend(restore_site(&summary.tables, options, own, &mut notes)?);
 
         // Members that are restored separately, as with etcdutl, must get the same state, and an event has a time.
         if let Some(site) = &options.site {

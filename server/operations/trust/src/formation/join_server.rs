@@ -1,7 +1,6 @@
 //! A member's responses to the hosts that have its bootstrap secret.
 
 use kvorum_core::ca::CaError;
-use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::formation::{DeclaredHost, HostState, plan_admission};
 use kvorum_core::{Error, MemberId};
 use kvorum_member::MemberHandle;
@@ -16,6 +15,7 @@ use kvorum_proto::kvorumpb::{
 };
 use kvorum_types::shell_quote;
 
+use super::own_state::OwnState;
 use super::waiting_host::query;
 use crate::handle::{CaHandle, MemberCa as _};
 use crate::join::server::{accepted_by, new_member_id, reason, rejected};
@@ -25,19 +25,20 @@ use crate::key_store::CaRequestError;
 const NAME_CHARS_MAX: usize = 64;
 
 /// Reports that this host has a cluster, which needs no quorum, or admits the sender to it.
-pub(crate) async fn respond(handle: MemberHandle, incoming: IncomingFormation) {
+pub(crate) async fn respond(own: OwnState, incoming: IncomingFormation) {
+    let handle = &own.handle;
     if incoming.request.csr_der.is_empty() {
         let sender = MemberId(incoming.request.member_id);
         let has_removed_sender = handle.cluster().is_removed(sender);
         let state = MemberHost {
             has_removed_sender,
-            ..own_state(&handle)
+            ..own.get()
         };
         return incoming.respond(FormationResult::Member(state));
     }
 
     let remote = incoming.from;
-    let result = match admit(&handle, &incoming).await {
+    let result = match admit(handle, &incoming).await {
         Ok(accepted) => {
             tracing::info!(%remote, name = accepted.name, "admitted a declared host");
             JoinResult::Accepted(accepted)
@@ -64,33 +65,6 @@ pub(crate) async fn respond(handle: MemberHandle, incoming: IncomingFormation) {
     incoming.respond(FormationResult::Join(JoinResponse {
         result: Some(result),
     }));
-}
-
-/// Returns this member's response to a query.
-pub(super) fn own_state(handle: &MemberHandle) -> MemberHost {
-    let keys = handle
-        .ca()
-        .key_store()
-        .expect("set before requests are served");
-
-    // Knowing a leader would not do: a learner keeps its leader through any partition.
-    let unreachable = handle.cluster().unreachable_members();
-    let members = handle.cluster().member_table();
-    let connected = members
-        .voters()
-        .filter(|voter| !unreachable.contains(&MemberId(voter.id)));
-    let has_quorum = 2 * connected.count() > members.voters().count();
-
-    MemberHost {
-        cluster_id: handle.identity().cluster_id.0,
-        domain: keys.domain.0.to_vec().into(),
-        is_serving: has_quorum
-            && handle.leader() != 0
-            && handle.cluster().awaited_founders().is_none(),
-        has_removed_sender: false,
-        // A new cluster has no level for a moment, which a host with 0.5.0 would take for one that is too low.
-        feature_level: handle.feature_level().level.max(FeatureLevel::UNGATED).0,
-    }
 }
 
 async fn admit(

@@ -1,13 +1,17 @@
 //! Carries out the decisions of [`kvorum_core::formation`]: `waiting_host` and `old_files` on a host without a member, and `join_server`,
-//! `absent_host` and `split_brain` on a member.
+//! `absent_host`, `split_brain` and `former_members` on a member.
 
 mod absent_host;
+mod former_members;
 mod join_server;
 mod old_files;
+mod own_state;
 mod split_brain;
 mod waiting_host;
 
+pub(crate) use former_members::{respond_to_rival, watch_former_members};
 pub(crate) use join_server::respond;
 pub use old_files::{OldFiles, reinstate};
+pub(crate) use own_state::OwnState;
 pub(crate) use split_brain::watch_for_split_brain;
 pub use waiting_host::{FormationProgress, WaitingHost};

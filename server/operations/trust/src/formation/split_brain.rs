@@ -6,12 +6,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kvorum_core::MemberId;
 use kvorum_core::formation::{
-    HostList, HostState, MajorityRejection, rejection_by_majority, split_brain_winner,
+    HostList, HostState, MajorityRejection, is_rival, rejection_by_majority, split_brain_winner,
 };
 use kvorum_member::{ExitReason, MemberHandle, fence};
-use kvorum_proto::kvorumpb::FormationRequest;
+use kvorum_proto::kvorumpb::{FormationRequest, MemberHost};
 
-use super::join_server::own_state;
+use super::own_state::OwnState;
 use super::waiting_host::query;
 use crate::handle::MemberCa as _;
 
@@ -20,7 +20,8 @@ const QUERY_INTERVAL: Duration = Duration::from_secs(3);
 const UNTRUSTED_ROUNDS_MIN: u32 = 3;
 
 /// Runs until this member must stop. Sends nothing while all declared hosts are connected.
-pub(crate) async fn watch_for_split_brain(handle: MemberHandle) {
+pub(crate) async fn watch_for_split_brain(own: OwnState) {
+    let handle = &own.handle;
     let mut untrusted_rounds = 0;
     loop {
         tokio::time::sleep(QUERY_INTERVAL).await;
@@ -34,7 +35,7 @@ pub(crate) async fn watch_for_split_brain(handle: MemberHandle) {
             0
         };
 
-        if let Some(reason) = give_way(&handle, untrusted_rounds >= UNTRUSTED_ROUNDS_MIN).await {
+        if let Some(reason) = give_way(&own, untrusted_rounds >= UNTRUSTED_ROUNDS_MIN).await {
             return handle.stop_with(reason);
         }
     }
@@ -42,9 +43,9 @@ pub(crate) async fn watch_for_split_brain(handle: MemberHandle) {
 
 /// Returns why this member must give way to the cluster of other hosts, if it must. Fences it unless it was removed or
 /// outvoted.
-async fn give_way(handle: &MemberHandle, is_untrusted: bool) -> Option<ExitReason> {
-    let peers = handle.transport();
-    let options = peers.formation()?;
+async fn give_way(own: &OwnState, is_untrusted: bool) -> Option<ExitReason> {
+    let handle = &own.handle;
+    let options = handle.transport().formation()?;
 
     // Hosts prove themselves with the bootstrap secret. A lockout means that a thief has that secret, and with it the thief
     // could fence this member by posing as a larger cluster.
@@ -52,30 +53,23 @@ async fn give_way(handle: &MemberHandle, is_untrusted: bool) -> Option<ExitReaso
         return None;
     }
 
-    let own = own_state(handle);
-    let name = &handle.identity().name;
+    let own = own.get();
     let unreachable = handle.cluster().unreachable_members();
     let mut connected = handle.members();
     connected.retain(|member| !unreachable.contains(&MemberId(member.id)));
 
-    let mut queries = Vec::new();
-    for host in options.hosts.iter() {
-        let is_own = host.name == *name || connected.iter().any(|member| member.name == host.name);
-        let own = own.clone();
-        let request = FormationRequest {
-            name: name.clone(),
-            member_id: handle.identity().member_id.0,
-            ..FormationRequest::default()
-        };
-        queries.push(async move {
-            if is_own {
-                HostState::Member(own)
-            } else {
-                query(peers, request, host).await
+    let connected = Vec::from_iter(connected.iter().map(|member| member.name.as_str()));
+    let mut states = query_hosts(handle, &options.hosts, &own, &connected).await;
+    let mut members = states.iter().filter_map(HostState::member);
+    if members.any(|member| is_rival(member, &own)) {
+        // Both clusters must decide on the same states, and a peer may have served for longer than this member.
+        let reported = query_hosts(handle, &options.hosts, &own, &[]).await;
+        for (state, reported) in states.iter_mut().zip(reported) {
+            if reported.member().is_some() {
+                *state = reported;
             }
-        });
+        }
     }
-    let states = join_all(queries).await;
     record_other_secrets(handle, &options.hosts, &states);
 
     let member = handle.identity().member_id.to_string();
@@ -106,11 +100,41 @@ async fn give_way(handle: &MemberHandle, is_untrusted: bool) -> Option<ExitReaso
         .filter(|(_, state)| is_winner(state))
         .map(|(host, _)| &*host.name)
         .collect();
-    fenced(&format!(
+    let reason = format!(
         "another cluster with the same CA serves clients on {}: this site was restored twice, or its old members have \
          returned after a restore or a recovery",
         names.join(", ")
-    ))
+    );
+    let text = fence::set_for_other_cluster(handle.options(), &reason);
+    Some(ExitReason::Fenced(text))
+}
+
+/// Returns the state of each host. Those named in `skipped` are taken to have the same as this one.
+async fn query_hosts(
+    handle: &MemberHandle,
+    hosts: &HostList,
+    own: &MemberHost,
+    skipped: &[&str],
+) -> Vec<HostState> {
+    let name = &handle.identity().name;
+
+    let mut queries = Vec::new();
+    for host in hosts.iter() {
+        let is_own = host.name == *name || skipped.contains(&host.name.as_str());
+        let request = FormationRequest {
+            name: name.clone(),
+            member_id: handle.identity().member_id.0,
+            ..FormationRequest::default()
+        };
+        queries.push(async move {
+            if is_own {
+                HostState::Member(own.clone())
+            } else {
+                query(handle.transport(), request, host).await
+            }
+        });
+    }
+    join_all(queries).await
 }
 
 /// Tells the transport which hosts have another bootstrap secret, so that the status of their members names that cause.

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kvorum_core::feature_level::FeatureLevel;
-use kvorum_core::formation::{Applicant, DeclaredHost, HostList, HostState, Step, WaitReason};
+use kvorum_core::formation::{
+    Applicant, DeclaredHost, Evidence, HostList, HostState, Step, WaitReason,
+};
 use kvorum_peer::{HostRequest, Peers, TransportError, supported_levels};
 use kvorum_pki::{KeyPair, PkiError, csr};
 use kvorum_proto::kvorumpb::formation_response::Result as FormationResult;
@@ -103,14 +105,14 @@ impl WaitingHost {
     }
 
     /// Queries the other hosts, and joins their cluster if they have one. If they have none, `find_earlier_cluster` may be
-    /// called, which describes this host's evidence that the site has had a cluster.
+    /// called, which returns this host's evidence that the site has had a cluster.
     ///
     /// # Errors
     /// Fails if a key cannot be generated, or `data_dir` cannot be written.
     pub async fn run_round(
         &mut self,
         data_dir: &Path,
-        mut find_earlier_cluster: impl AsyncFnMut() -> Option<String>,
+        mut find_earlier_cluster: impl AsyncFnMut() -> Evidence,
     ) -> Result<FormationProgress, JoinError> {
         let others: Vec<_> = self.applicant.lock().others().cloned().collect();
         loop {

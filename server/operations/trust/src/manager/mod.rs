@@ -152,8 +152,10 @@ impl CertificateManager {
             self.keys.clone(),
         ));
         // Separate from the loop below, in which each reconciliation waits for a quorum.
-        tokio::spawn(serve_hosts(handle.clone(), join_requests));
-        tokio::spawn(formation::watch_for_split_brain(handle.clone()));
+        let own = formation::OwnState::start(handle.clone());
+        tokio::spawn(serve_hosts(handle.clone(), own.clone(), join_requests));
+        tokio::spawn(formation::watch_for_split_brain(own.clone()));
+        tokio::spawn(formation::watch_former_members(own));
 
         let mut member_task = tokio::spawn(handle.run());
         let mut changes = handle.watch_ca_state();
@@ -422,12 +424,17 @@ impl CertificateManager {
 }
 
 /// Responds to hosts that are not members.
-async fn serve_hosts(handle: MemberHandle, mut requests: mpsc::Receiver<HostRequest>) {
+async fn serve_hosts(
+    handle: MemberHandle,
+    own: formation::OwnState,
+    mut requests: mpsc::Receiver<HostRequest>,
+) {
     while let Some(request) = requests.recv().await {
-        let handle = handle.clone();
+        let (handle, own) = (handle.clone(), own.clone());
         match request {
             HostRequest::Join(request) => tokio::spawn(join::server::handle_join(handle, request)),
-            HostRequest::Formation(request) => tokio::spawn(formation::respond(handle, request)),
+            HostRequest::Formation(request) => tokio::spawn(formation::respond(own, request)),
+            HostRequest::Rival(request) => tokio::spawn(formation::respond_to_rival(own, request)),
         };
     }
 }
