@@ -192,11 +192,15 @@ impl RollbackArgs {
         } else {
             "--prune"
         };
-        bail!(
-            "{reason}\nThis command takes the keys from the backups instead. It also rolls back all later changes with \
-             that prefix, so check its preview:\n  kvorum keys rollback --prefix {} --revision {before} {mode}{}",
+        let arguments = format!(
+            "keys rollback --prefix {} --revision {before} {mode}{}",
             shell_key(prefix),
             exclude_flags(&self.plan.excluded())
+        );
+        let command = self.point.cluster.connection_flags()?.command(&arguments);
+        bail!(
+            "{reason}\nThis command takes the keys from the backups instead. It also rolls back all later changes with \
+             that prefix, so check its preview:\n  {command}"
         )
     }
 
