@@ -325,7 +325,7 @@ fn commands_name_what_they_leave_out() {
             &["in/sub/.env", "/f/.lock", "/f/session", "/f/none/"][..],
         ),
         ("keys import yaml", &["/f/session"]),
-        ("keys copy --prefix /f/ /g/ --yes", &["/g/session"]),
+        ("keys copy --prefix /f/ /g/ --yes", &["/f/session"]),
         (
             "keys rollback --prefix /f/ --revision 2 --yes",
             &["/f/session"],
