@@ -108,6 +108,8 @@ await check("opens setup from a pasted link", async () => {
   await button("Continue").click();
   await heading("Create the administrator").waitFor();
   expect(!page.url().includes("#"), "the code remains in the URL");
+  await page.reload();
+  await heading("Create the administrator").waitFor();
   return capture("setup");
 });
 
@@ -140,6 +142,7 @@ await check("creates root and signs in", async () => {
   expect(cookie.httpOnly && cookie.sameSite === "Strict" && cookie.path === "/", JSON.stringify(cookie));
   const kept = await page.evaluate(() => JSON.stringify([{ ...localStorage }, { ...sessionStorage }, document.cookie]));
   expect(!kept.includes(cookie.value), "scripts can read the session");
+  expect(!kept.includes(new URL(link).hash.slice(1)), "the used code is stored");
   return cookie.name;
 });
 

@@ -25,8 +25,22 @@ thread_local! {
     static CODE: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Stores a code for the setup page.
+/// Name of the code in the tab's session storage, where it outlasts a reload until it is used.
+const STORED_CODE: &str = "kvorum.setup";
+
+fn session_storage() -> Option<web_sys::Storage> {
+    window().session_storage().ok()?
+}
+
+/// Stores a code for the setup page, or deletes it if `code` is empty.
 pub(crate) fn store_code(code: String) {
+    if let Some(storage) = session_storage() {
+        let _ = if code.is_empty() {
+            storage.remove_item(STORED_CODE)
+        } else {
+            storage.set_item(STORED_CODE, &code)
+        };
+    }
     CODE.with_borrow_mut(|stored| *stored = code);
 }
 
@@ -40,14 +54,18 @@ fn take_code() -> String {
             let _ = history.replace_state_with_url(&state, "", Some("/setup"));
         }
     }
-    CODE.with_borrow(Clone::clone)
+
+    let code = Some(CODE.with_borrow(Clone::clone)).filter(|code| !code.is_empty());
+    code.or_else(|| session_storage()?.get_item(STORED_CODE).ok()?)
+        .unwrap_or_default()
 }
 
 #[derive(Clone, Debug, PartialEq)]
 enum SetupLinkState {
     Checking,
     Valid(SetupLinkCheckResponse),
-    Invalid(ApiError),
+    /// The link is invalid, or could not be checked.
+    Failed(ApiError),
 }
 
 #[component]
@@ -56,7 +74,7 @@ pub(crate) fn SetupPage() -> impl IntoView {
     let link = RwSignal::new(SetupLinkState::Checking);
     spawn_local(async move {
         let result = api::check_setup_link(&code.get_value()).await;
-        let state = result.map_or_else(SetupLinkState::Invalid, SetupLinkState::Valid);
+        let state = result.map_or_else(SetupLinkState::Failed, SetupLinkState::Valid);
         let _ = link.try_set(state);
     });
 
@@ -66,7 +84,13 @@ pub(crate) fn SetupPage() -> impl IntoView {
             view! { <SignedOutLayout title="Setup"><Skeleton lines=3/></SignedOutLayout> }
                 .into_any()
         }
-        SetupLinkState::Invalid(failure) => view! {
+        SetupLinkState::Failed(failure) if failure.has_unknown_outcome() => view! {
+            <SignedOutLayout title="Setup">
+                <p class="auth-lead" role="alert">{sentence(&failure.message)}" To try again, reload this page."</p>
+            </SignedOutLayout>
+        }
+        .into_any(),
+        SetupLinkState::Failed(failure) => view! {
             <SignedOutLayout title="Invalid setup link">
                 <p class="auth-lead" role="alert">{sentence(&failure.message)}</p>
                 <p class="auth-lead">"To generate a new link, run this on a member's host:"</p>
