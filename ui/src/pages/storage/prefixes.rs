@@ -3,14 +3,15 @@
 use kvorum_admin_api::{PrefixUsage, StorageUsage, format};
 use kvorum_ui_logic::icons::IconName;
 use kvorum_ui_logic::keys_url::{KeysUrl, ancestors};
-use kvorum_ui_logic::pages::storage::prefixes::with_prefix;
+use kvorum_ui_logic::pages::storage::prefixes::{Measurement, StoreSize, with_prefix};
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
 use crate::api;
 use crate::async_value::use_async_value;
-use crate::components::{Breadcrumbs, ErrorView, Icon, Skeleton};
+use crate::components::{Breadcrumbs, ErrorView, Icon, RelativeTime, Skeleton};
+use crate::live_context::use_live;
 use crate::query::use_query;
 
 #[component]
@@ -31,13 +32,56 @@ pub(super) fn Prefixes(refresh: RwSignal<u32>) -> impl IntoView {
         crumbs
     });
 
-    let usage = use_async_value(prefix, refresh, |prefix| async move {
-        let usage = api::prefix_usage(&prefix).await?;
-        Ok((prefix, usage))
+    let live = use_live();
+    let store = live.select(|overview| StoreSize {
+        bytes: overview.now.store.db_size,
+        alarms: overview.alarms.len(),
     });
-    let on_refresh = move |_| refresh.update(|count| *count = count.wrapping_add(1));
+    let measured = RwSignal::new(None::<Measurement>);
+    let usage = use_async_value(prefix, refresh, move |prefix| async move {
+        let (store, started_ms) = (store.try_get_untracked().unwrap_or_default(), api::now_ms());
+        let usage = api::prefix_usage(&prefix).await;
+        let ended_ms = api::now_ms();
+        let _ = measured.try_set(Some(Measurement {
+            store,
+            started_ms,
+            ended_ms,
+        }));
+        Ok((prefix, usage?))
+    });
+
+    let reload = move || refresh.update(|count| *count = count.wrapping_add(1));
+    Effect::new(move || {
+        let (store, now_ms) = (store.get(), live.clock_ms.get());
+        let is_due = measured
+            .get_untracked()
+            .is_some_and(|measured| measured.is_due(store, now_ms));
+        if is_due && !usage.with_untracked(|usage| usage.loading) {
+            reload();
+        }
+    });
+
+    // An unchanged store is as it was measured, however long ago.
+    let age = move || {
+        let outdated = measured
+            .get()
+            .filter(|measured| measured.store != store.get())?;
+        Some(view! { "Measured "<RelativeTime unix_ms=outdated.started_ms.cast_signed()/> })
+    };
+    let is_other_prefix = move || {
+        usage.with(|usage| {
+            usage
+                .value
+                .as_ref()
+                .is_some_and(|(shown, _)| *shown != prefix.get())
+        })
+    };
+
+    // Memoized, so that a request in flight does not redraw the tables.
+    let shown =
+        Memo::new(move |_| usage.with(|usage| (usage.value.clone(), usage.failure.clone())));
     let body = move || {
-        usage.with(|usage| match (&usage.value, &usage.failure) {
+        shown.with(|(usage, failure)| match (usage, failure) {
             (Some((prefix, usage)), _) => table(usage, prefix, &link),
             (None, Some(failure)) => {
                 view! { <ErrorView failure=failure.clone() refresh latest=""/> }.into_any()
@@ -52,10 +96,11 @@ pub(super) fn Prefixes(refresh: RwSignal<u32>) -> impl IntoView {
                 <h2 id="usage">"Storage by prefix"</h2>
                 <span class="muted small">"Excludes 20 KiB of fixed overhead"</span>
                 <span class="spacer"></span>
-                <button on:click=on_refresh>"Refresh"</button>
+                <span class="muted small">{age}</span>
+                <button on:click=move |_| reload()>"Refresh"</button>
             </header>
             <Breadcrumbs links=crumbs/>
-            <div class:stale=move || usage.with(|usage| usage.loading)>{body}</div>
+            <div class:stale=is_other_prefix>{body}</div>
         </section>
     }
     .into_any()
