@@ -277,7 +277,7 @@ await check("restricts a user with one prefix", async () => {
   await heading("Access denied").waitFor();
   await page.goto(`${base}/leases?view=locks`);
   await page.getByText("Leases and locks on keys that you may not read are hidden.").waitFor();
-  // Redirects to the only readable prefix.
+  // Descends to the only readable folder.
   await page.goto(`${base}/keys`);
   await page.getByRole("link", { name: "checkout", exact: true }).waitFor();
 });

@@ -141,6 +141,34 @@ fn unchanged_forms_change_nothing() {
         .arg(screenshots()));
 }
 
+/// The script starts the member itself.
+#[test]
+#[ignore = "slow tier"]
+fn restricted_users_reach_their_keys() {
+    let Some(scripts) = Scripts::install() else {
+        return;
+    };
+
+    run(scripts
+        .node("restricted.mjs")
+        .arg(kvorum_bin())
+        .arg(screenshots()));
+}
+
+/// The script starts the member itself.
+#[test]
+#[ignore = "slow tier"]
+fn keys_page_stays_current_and_reports_results() {
+    let Some(scripts) = Scripts::install() else {
+        return;
+    };
+
+    run(scripts
+        .node("live-keys.mjs")
+        .arg(kvorum_bin())
+        .arg(screenshots()));
+}
+
 /// The script starts the demo itself.
 #[test]
 #[ignore = "slow tier"]

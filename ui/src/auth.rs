@@ -1,8 +1,9 @@
 //! Authentication state, which determines whether the app or the login page is shown.
 
 use kvorum_admin_api::queries::SessionQuery;
-use kvorum_admin_api::{ByteString, KeyRange, SessionState, endpoints};
+use kvorum_admin_api::{SessionState, endpoints};
 use kvorum_ui_logic::auth::{AuthStatus, Rights, is_authorized, is_idle, user_of};
+use kvorum_ui_logic::key_access::KeyAccess;
 use leptos::ev;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -180,35 +181,25 @@ impl AuthContext {
 
     /// Returns `true` if the user can write a key. Without a login, the server rejects all modifications.
     pub(crate) fn can_write(self, key: &[u8]) -> bool {
-        self.is_writable(&|range| {
-            let start = range.key.bytes();
-            match range.range_end.as_ref().map(ByteString::bytes) {
-                None => key == start,
-                Some(end) => (start == [0] || *key >= *start) && (end == [0] || *key < *end),
-            }
-        })
+        self.writable().has_key(key)
     }
 
     /// Returns `true` if there are keys that the user can write.
     pub(crate) fn can_write_any(self) -> bool {
-        self.is_writable(&|_| true)
+        self.writable().has_any_under(b"")
     }
 
-    fn is_writable(self, is_match: &dyn Fn(&KeyRange) -> bool) -> bool {
-        self.status.with_untracked(|status| match status {
-            AuthStatus::Known(SessionState::SignedIn {
-                is_root, writable, ..
-            }) => *is_root || writable.iter().any(is_match),
-            _ => false,
-        })
+    /// Returns `true` if the user can compare all keys under a prefix with a source, and write some of them.
+    pub(crate) fn can_change_folder(self, prefix: &[u8]) -> bool {
+        self.readable().has_all_under(prefix) && self.writable().has_any_under(prefix)
     }
 
-    /// Returns the prefixes and keys that a non-root user can read.
-    pub(crate) fn readable(self) -> Vec<ByteString> {
-        self.status.with_untracked(|status| match status {
-            AuthStatus::Known(SessionState::SignedIn { readable, .. }) => readable.clone(),
-            _ => Vec::new(),
-        })
+    pub(crate) fn readable(self) -> KeyAccess {
+        self.status.with_untracked(KeyAccess::read)
+    }
+
+    pub(crate) fn writable(self) -> KeyAccess {
+        self.status.with_untracked(KeyAccess::write)
     }
 
     /// Keeps the session alive on keyboard and pointer input. Otherwise it would expire while the user only views

@@ -30,6 +30,14 @@ impl ApiError {
         }
     }
 
+    /// Returns `true` if a write that failed with this error may have been applied.
+    pub fn has_unknown_outcome(&self) -> bool {
+        matches!(
+            self.code,
+            None | Some(ErrorCode::Unavailable | ErrorCode::Internal)
+        )
+    }
+
     /// Creates the error for a request that got no response. Browsers do not reveal why a request failed, so
     /// their error is of no use to a person.
     pub fn unreachable() -> Self {
@@ -38,5 +46,16 @@ impl ApiError {
             message: "The member is not responding. Check that it is running and that your network is connected.".to_owned(),
             request_id: None,
         }
+    }
+}
+
+/// Returns the result of requests to a fake server, which never waits.
+#[cfg(test)]
+pub(crate) fn now<T>(requests: impl Future<Output = T>) -> T {
+    use std::task::{Context, Poll, Waker};
+
+    match std::pin::pin!(requests).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(result) => result,
+        Poll::Pending => panic!("a fake server never waits"),
     }
 }

@@ -14,6 +14,7 @@ pub mod changes_url;
 pub mod charts;
 pub mod components;
 pub mod icons;
+pub mod key_access;
 pub mod keys_url;
 pub mod last_response;
 pub mod live;

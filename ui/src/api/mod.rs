@@ -74,6 +74,7 @@ pub(crate) fn listing_query(page: &KeysUrl) -> KeysQuery {
     KeysQuery {
         prefix64: Some(base64::encode_url(&page.prefix)),
         delimiter: (!page.flat).then(|| char::from(DELIMITER).to_string()),
+        only_readable: true,
         revision: page.revision,
         ..KeysQuery::default()
     }

@@ -72,7 +72,7 @@ pub(crate) fn Field(
 #[component]
 pub(crate) fn SubmitButton(
     #[prop(into)] label: Signal<&'static str>,
-    busy: RwSignal<bool>,
+    #[prop(into)] busy: Signal<bool>,
 ) -> impl IntoView {
     view! {
         <button class="primary" type="submit" disabled=busy aria-busy=move || busy.get().to_string()>
@@ -83,7 +83,7 @@ pub(crate) fn SubmitButton(
 
 /// Error message of a form, announced by screen readers.
 #[component]
-pub(crate) fn FormError(failure: RwSignal<Option<ApiError>>) -> impl IntoView {
+pub(crate) fn FormError(#[prop(into)] failure: Signal<Option<ApiError>>) -> impl IntoView {
     let text = move || failure.get().map(|failure| sentence(&failure.message));
     view! {
         <div role="alert">

@@ -83,9 +83,11 @@ pub fn is_kubernetes_key(key: &[u8]) -> bool {
     key.starts_with(KUBERNETES_PREFIX)
 }
 
-/// Returns the part of a key after the prefix it is listed under.
+/// Returns the part of a key after the prefix it is listed under, or the whole key if that part is empty.
 pub fn last_segment<'a>(key: &'a [u8], parent: &[u8]) -> &'a [u8] {
-    key.strip_prefix(parent).unwrap_or(key)
+    key.strip_prefix(parent)
+        .filter(|name| !name.is_empty())
+        .unwrap_or(key)
 }
 
 /// Returns the end of the range that contains the keys with this prefix: the next byte string that does not begin with

@@ -60,6 +60,15 @@ impl Notation {
         }
     }
 
+    /// Returns plain text if that preserves these bytes, and otherwise hex. A name has only one line.
+    pub fn text_or_hex(value: &[u8], is_name: bool) -> Self {
+        if Self::of(value) == Self::Text && !(is_name && value.contains(&b'\n')) {
+            Self::Text
+        } else {
+            Self::Hex
+        }
+    }
+
     /// Converts a value to editor text.
     pub fn write(self, value: &[u8]) -> String {
         match self {

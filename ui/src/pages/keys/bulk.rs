@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvorum_admin_api::{BulkChange, BulkChangeKind, BulkChangeState};
 use kvorum_ui_logic::api::ApiError;
-use kvorum_ui_logic::pages::keys::bulk::{counts, describe, merge_status};
+use kvorum_ui_logic::pages::keys::bulk::{belongs_to, counts, describe, merge_status};
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -134,19 +134,24 @@ fn is_running(change: &Option<BulkChange>) -> bool {
         .is_some_and(|change| change.state == BulkChangeState::Running)
 }
 
-/// Latest bulk operation since the member started. Screen readers announce only its start and its result.
+/// Latest bulk operation since the member started, if it belongs to `prefix`. Screen readers announce only its start and its result.
 #[component]
-pub(super) fn BulkView(bulk: Bulk) -> impl IntoView {
-    let status = move || bulk.change.with(|change| change.as_ref().map(describe));
+pub(super) fn BulkView(bulk: Bulk, prefix: Memo<Vec<u8>>) -> impl IntoView {
+    let shown = Memo::new(move |_| {
+        bulk.change
+            .get()
+            .filter(|change| belongs_to(change, &prefix.get()))
+    });
+    let status = move || shown.with(|change| change.as_ref().map(describe));
     let running = Memo::new(move |_| {
-        bulk.change.with(|change| {
+        shown.with(|change| {
             let change = change.as_ref()?;
             (change.state == BulkChangeState::Running).then_some(change.number)
         })
     });
 
     let ended = Memo::new(move |_| {
-        let change = bulk.change.get();
+        let change = shown.get();
         change.filter(|change| change.state != BulkChangeState::Running)
     });
 

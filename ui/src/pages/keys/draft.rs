@@ -4,20 +4,23 @@
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::keys_url::KeysUrl;
 use kvorum_ui_logic::pages::keys::changes::parent;
+use kvorum_ui_logic::pages::keys::editor::lease_choice::LeaseChoice;
+use kvorum_ui_logic::pages::keys::editor::version::Version;
 use kvorum_ui_logic::text::bytes;
 use kvorum_ui_logic::text::value_text::Notation;
 use leptos::prelude::*;
 use serde::{Deserialize, Serialize};
 
 use super::KeysContext;
-use super::lease_field::LeaseChoice;
-use super::version_diff::{Version, version};
+use super::version_diff::version;
 use crate::tab_storage::{self, EDIT_PREFIX};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Draft {
     /// Name of a new key.
     pub(super) new_key: String,
+    #[serde(default)]
+    pub(super) key_notation: Notation,
     /// Content of the text field.
     pub(super) text: String,
     pub(super) notation: Notation,
@@ -49,8 +52,10 @@ impl Draft {
             }));
         }
         let Some(key) = &url.key else {
+            let key_notation = Notation::text_or_hex(&url.prefix, true);
             return Ok(Some(Self {
-                new_key: String::from_utf8(url.prefix.clone()).unwrap_or_default(),
+                new_key: key_notation.write(&url.prefix),
+                key_notation,
                 ..Self::default()
             }));
         };
@@ -80,7 +85,8 @@ impl Draft {
 
     fn is_edited(&self, url: &KeysUrl) -> bool {
         let value = self.notation.read(&self.text, &self.start.value);
-        let is_named = url.key.is_none() && self.new_key.as_bytes() != url.prefix;
+        let name = self.key_notation.read(&self.new_key, b"");
+        let is_named = url.key.is_none() && name.as_ref() != Ok(&url.prefix);
         value.ok().as_ref() != Some(&self.start.value)
             || self.lease != LeaseChoice::Keep
             || is_named

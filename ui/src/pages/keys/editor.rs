@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_admin_api::{
-    ByteString, ChangeKind, ErrorCode, KeyVersion, PutKeyRequest, endpoints, format,
-};
+use kvorum_admin_api::format;
 use kvorum_key_files::FileError;
 use kvorum_key_files::syntax::Syntax;
 use kvorum_ui_logic::api::ApiError;
@@ -12,6 +10,10 @@ use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::icons::IconName;
 use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::pages::keys::editor::lease_choice::LeaseChoice;
+use kvorum_ui_logic::pages::keys::editor::save::{Edit, SaveOutcome};
+use kvorum_ui_logic::pages::keys::editor::version::Version;
+use kvorum_ui_logic::pages::keys::editor::{Conflict, Editor, EditorStep};
 use kvorum_ui_logic::text::bytes::{self, is_kubernetes_key};
 use kvorum_ui_logic::text::value_text::{self, InvalidHex, Notation};
 use leptos::ev::{KeyboardEvent, SubmitEvent};
@@ -26,44 +28,26 @@ use web_sys::HtmlElement;
 use super::KeysContext;
 use super::code::{CodeEditor, go_to_line};
 use super::draft::{self, Draft};
-use super::lease_field::{LeaseChoice, LeaseField};
+use super::editor_store::MemberStore;
+use super::lease_field::LeaseField;
 use super::masking::MaskedValue;
-use super::version_diff::{ValueDiff, Version, version};
+use super::version_diff::ValueDiff;
 use super::watchers::WatchedBy;
-use crate::api;
 use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{
     CommandLine, ConfirmContext, ErrorView, Field, FormError, Icon, Skeleton, SubmitButton,
 };
 
-/// Number of changes that are searched for the author of a conflicting one.
-const CONFLICT_HISTORY: i64 = 5;
 /// A text of more than this size is compared, checked and written to session storage only after a pause in the typing.
 const INSTANT_BYTES_MAX: usize = 4096;
 const TYPING_PAUSE: Duration = Duration::from_millis(400);
-
-#[derive(Clone, Debug, PartialEq)]
-enum EditorStep {
-    /// Editing the value.
-    Write,
-
-    /// The key was modified concurrently. Holds their change and our value.
-    Conflict(TheirChange, Vec<u8>),
-}
-
-/// The change that a save has run into.
-#[derive(Clone, Debug, PartialEq)]
-struct TheirChange {
-    version: Version,
-    /// Who made it; `None` if the history does not say.
-    author: Option<String>,
-}
 
 #[derive(Clone, Copy)]
 struct EditorState {
     url: StoredValue<KeysUrl>,
     new_key: RwSignal<String>,
+    key_notation: RwSignal<Notation>,
     text: RwSignal<String>,
     /// Notified after changes of `text`, for the work that is too slow for each keystroke.
     settled: Trigger,
@@ -74,12 +58,11 @@ struct EditorState {
     /// Version from which the text was derived.
     start: StoredValue<Version>,
     is_kept: bool,
-    base: RwSignal<Version>,
-    /// Key that `base` is a version of.
-    base_key: RwSignal<Vec<u8>>,
-    step: RwSignal<EditorStep>,
-    busy: RwSignal<bool>,
-    failure: RwSignal<Option<ApiError>>,
+    /// Version that the edit replaces. Only "Overwrite" replaces another one.
+    base: StoredValue<Version>,
+    editor: RwSignal<Editor>,
+    busy: Memo<bool>,
+    failure: Memo<Option<ApiError>>,
 }
 
 /// Editor for the selected key or a new key.
@@ -136,10 +119,12 @@ pub(super) fn KeyEditor() -> impl IntoView {
 
 #[component]
 fn Form(url: KeysUrl, draft: Draft) -> impl IntoView {
+    let editor = RwSignal::new(Editor::default());
+    let step = Memo::new(move |_| editor.with(|editor| editor.step.clone()));
     let state = EditorState {
-        base_key: RwSignal::new(url.key.clone().unwrap_or_default()),
         url: StoredValue::new(url),
         new_key: RwSignal::new(draft.new_key),
+        key_notation: RwSignal::new(draft.key_notation),
         text: RwSignal::new(draft.text),
         settled: Trigger::new(),
         previous_syntax: Syntax::of_value(&draft.base.value),
@@ -147,10 +132,10 @@ fn Form(url: KeysUrl, draft: Draft) -> impl IntoView {
         lease: RwSignal::new(draft.lease),
         start: StoredValue::new(draft.start),
         is_kept: draft.is_kept,
-        base: RwSignal::new(draft.base),
-        step: RwSignal::new(EditorStep::Write),
-        busy: RwSignal::new(false),
-        failure: RwSignal::new(None),
+        base: StoredValue::new(draft.base),
+        editor,
+        busy: Memo::new(move |_| editor.with(|editor| editor.is_busy)),
+        failure: Memo::new(move |_| editor.with(|editor| editor.failure.clone())),
     };
     Effect::new(move |pending: Option<Option<TimeoutHandle>>| {
         let is_edited = pending.is_some();
@@ -175,9 +160,8 @@ fn Form(url: KeysUrl, draft: Draft) -> impl IntoView {
         state.url.with_value(|url| state.draft().save(url));
     });
     Effect::new(move |before: Option<()>| {
-        state.step.track();
         // Saving disables the form, which drops the focus, so a failure restores it.
-        state.failure.track();
+        step.with(|_| state.failure.with(|_| ()));
         if before.is_some() || !state.is_new() {
             // The new step is not in the DOM until the next frame.
             request_animation_frame(focus_step);
@@ -185,11 +169,12 @@ fn Form(url: KeysUrl, draft: Draft) -> impl IntoView {
     });
 
     let save = state.save_callback();
-    move || match state.step.get() {
+    move || match step.get() {
         EditorStep::Write => view! { <Write state save/> }.into_any(),
-
-        EditorStep::Conflict(theirs, ours) => {
-            view! { <Conflict state save theirs ours/> }.into_any()
+        EditorStep::Conflict(conflict) => view! { <ConflictView state save conflict/> }.into_any(),
+        EditorStep::Saved => {
+            let text = format!("Saved {}.", bytes::escaped(&untrack(|| state.key())));
+            view! { <div class="form edit"><p class="form-success" role="status" tabindex="-1" data-first="">{text}</p></div> }.into_any()
         }
     }
 }
@@ -209,18 +194,23 @@ impl EditorState {
     fn draft(self) -> Draft {
         Draft {
             new_key: self.new_key.get(),
+            key_notation: self.key_notation.get(),
             text: self.text.get_untracked(),
             notation: self.notation.get(),
             lease: self.lease.get(),
             start: self.start.get_value(),
-            base: self.base.get(),
+            base: self.base.get_value(),
             is_kept: self.is_kept,
         }
     }
 
     fn key(self) -> Vec<u8> {
         let opened = self.url.with_value(|url| url.key.clone());
-        opened.unwrap_or_else(|| self.new_key.get_untracked().into_bytes())
+        opened.or_else(|| self.new_name().ok()).unwrap_or_default()
+    }
+
+    fn new_name(self) -> Result<Vec<u8>, InvalidHex> {
+        self.key_notation.get().read(&self.new_key.get(), b"")
     }
 
     /// Returns the value that the text represents.
@@ -246,10 +236,7 @@ impl EditorState {
 
     /// Renders a warning if Kubernetes owns the key.
     fn kubernetes_warning(self) -> AnyView {
-        let is_owned = Memo::new(move |_| {
-            self.new_key.track();
-            self.is_kubernetes()
-        });
+        let is_owned = Memo::new(move |_| self.is_kubernetes());
 
         let text = "This key is managed by Kubernetes. A write here skips validation and admission control, and an \
                     invalid value can break the API server. Use kubectl instead.";
@@ -263,7 +250,6 @@ impl EditorState {
 
     /// Returns the syntax that the value should have, by the key's name or else by its previous value.
     fn syntax(self) -> Option<Syntax> {
-        self.new_key.track();
         Syntax::of_name(&self.key()).or(self.previous_syntax)
     }
 
@@ -272,15 +258,17 @@ impl EditorState {
     }
 
     /// Saves the value, after a confirmation if it has a syntax error.
-    fn submit(self, confirm: ConfirmContext, save: Callback<Vec<u8>>) {
-        self.failure.set(None);
-        let value = match self.value() {
-            Ok(value) => value,
-            Err(error) => return self.set_error(ErrorCode::InvalidArgument, error.to_string()),
+    fn submit(self, confirm: ConfirmContext, save: Callback<Edit>) {
+        let edit = match self.new_name().and(self.value()) {
+            Ok(value) => self.edit(value, self.base.get_value()),
+            Err(error) => {
+                let failure = ApiError::invalid_input(&error.to_string());
+                return self.editor.update(|editor| editor.failure = Some(failure));
+            }
         };
-        let error = self.syntax_error().filter(|_| !self.is_unchanged(&value));
+        let error = self.syntax_error().filter(|_| !edit.is_unchanged());
         let Some((syntax, error)) = self.syntax().zip(error) else {
-            return save.run(value);
+            return save.run(edit);
         };
 
         let title = format!("Save invalid {}?", syntax.name());
@@ -292,7 +280,7 @@ impl EditorState {
             "Save anyway",
             String::new(),
             move || {
-                save.run(value.clone());
+                save.run(edit.clone());
                 async { Ok(()) }
             },
         ));
@@ -307,122 +295,87 @@ impl EditorState {
         self.url.with_value(|url| url.key.is_none())
     }
 
-    /// Returns `true` if saving would only add a revision, and wake the key's watchers.
-    fn is_unchanged(self, value: &[u8]) -> bool {
-        self.expected_revision() != 0
-            && self.lease.get_untracked() == LeaseChoice::Keep
-            && self.base.with_untracked(|base| base.value == value)
-    }
-
-    /// Returns the expected mod revision, or 0 if the key must not exist.
-    fn expected_revision(self) -> i64 {
-        if self.base_key.get_untracked() == self.key() {
-            self.base.with_untracked(|base| base.revision)
-        } else {
-            0
+    /// Returns the edit that replaces `base` with `value`.
+    fn edit(self, value: Vec<u8>, base: Version) -> Edit {
+        Edit {
+            key: self.key(),
+            value,
+            lease: self.lease.get(),
+            is_revealed: self.draft().is_revealed(),
+            base,
         }
     }
 
-    fn set_error(self, code: ErrorCode, message: String) {
-        self.failure.set(Some(ApiError {
-            code: Some(code),
-            message,
-            request_id: None,
-        }));
-    }
-
-    /// Returns a callback that saves a value and then navigates to the key.
-    fn save_callback(self) -> Callback<Vec<u8>> {
+    /// Returns a callback that saves an edit, and then navigates to the key if the user may read it.
+    fn save_callback(self) -> Callback<Edit> {
         let context: KeysContext = expect_context();
+        let auth = use_auth();
         let navigate = StoredValue::new_local(use_navigate());
-        Callback::new(move |value: Vec<u8>| {
-            self.busy.set(true);
-            self.failure.set(None);
-            let key = self.key();
-            let is_revealed = untrack(|| self.draft().is_revealed());
-            let lease = self.lease.get_untracked();
-            let request = PutKeyRequest {
-                key: ByteString::new(&key),
-                value: ByteString::new(&value),
-                expected_revision: self.expected_revision(),
-                lease: None,
-                replace_masked: is_revealed,
+
+        Callback::new(move |edit: Edit| {
+            let Some(mut attempts) = self.editor.try_update(Editor::start_save).flatten() else {
+                return;
             };
             let url = self.url.get_value();
-            let is_unchanged = self.is_unchanged(&value);
 
             spawn_local(async move {
-                let result = if is_unchanged {
-                    Ok(None)
-                } else {
-                    put(request, lease).await
-                };
-                if matches!(result, Ok(None)) {
+                let result = attempts.save(&MemberStore, &edit).await;
+                let is_saved = result == Ok(SaveOutcome::Saved);
+                if is_saved {
                     draft::discard(&url);
                     let _ = context.refresh.try_update(|count| *count += 1);
                 }
 
-                // `try_set` returns the value if the editor has been unmounted in the meantime.
-                if self.busy.try_set(false).is_some() {
-                    return;
-                }
-
-                match result {
-                    Ok(None) => {
-                        let open = context
-                            .url
-                            .with_untracked(|url| url.latest_version().open(&key));
-                        let options = NavigateOptions {
-                            scroll: false,
-                            ..NavigateOptions::default()
-                        };
-                        navigate.with_value(|navigate| navigate(&open.href(), options));
-                    }
-                    Ok(Some(theirs)) => {
-                        self.step.set(EditorStep::Conflict(theirs, value));
-                    }
-                    Err(error) => self.failure.set(Some(error)),
+                // The editor may have been unmounted in the meantime.
+                let finished = self
+                    .editor
+                    .try_update(|editor| editor.finish_save(attempts, edit.value, result));
+                if finished.is_some() && is_saved && auth.readable().has_key(&edit.key) {
+                    let open = context
+                        .url
+                        .with_untracked(|url| url.latest_version().open(&edit.key));
+                    let options = NavigateOptions {
+                        scroll: false,
+                        ..NavigateOptions::default()
+                    };
+                    navigate.with_value(|navigate| navigate(&open.href(), options));
                 }
             });
         })
     }
 }
 
-/// Writes a key. Returns the other change if there is a conflict.
-async fn put(
-    mut request: PutKeyRequest,
-    lease: LeaseChoice,
-) -> Result<Option<TheirChange>, ApiError> {
-    request.lease = lease.resolve().await?;
-    let conflict = match api::call(endpoints::PutKey, &request).await {
-        Err(error) if error.code == Some(ErrorCode::Conflict) => error,
-        other => return other.map(|_| None),
+/// Renders the switch between text and hex digits. Bytes that are not text stay hex.
+fn hex_switch(text: RwSignal<String>, notation: RwSignal<Notation>, is_name: bool) -> AnyView {
+    let is_hex = move || notation.get() == Notation::Hex;
+    let content = move || text.with(|text| notation.get().read(text, b"")).ok();
+    let is_binary = move || {
+        is_hex()
+            && content()
+                .is_none_or(|content| Notation::text_or_hex(&content, is_name) == Notation::Hex)
+    };
+    let toggle = move |event| {
+        let chosen = if event_target_checked(&event) {
+            Notation::Hex
+        } else {
+            Notation::Text
+        };
+        if let Some(content) = untrack(content) {
+            notation.set(chosen);
+            text.set(chosen.write(&content));
+        }
     };
 
-    let key = request.key.bytes();
-    let theirs = version(&key, None, request.replace_masked).await?;
-    let version = theirs.ok_or(ApiError {
-        message:
-            "this key already exists and its value is masked; open the key and reveal it to edit it"
-                .to_owned(),
-        ..conflict
-    })?;
-
-    // The key may have changed again since it was read.
-    let is_theirs = |change: &&KeyVersion| match change.change {
-        ChangeKind::Put { .. } => change.revision == version.revision,
-        ChangeKind::Delete => version.revision == 0,
-    };
-    let history = api::history(&key, None, CONFLICT_HISTORY).await?;
-    let author = history
-        .versions
-        .iter()
-        .find(is_theirs)
-        .map(|change| change.author.to_string());
-    Ok(Some(TheirChange { version, author }))
+    view! {
+        <label class="check">
+            <input type="checkbox" prop:checked=is_hex disabled=is_binary on:change=toggle/>
+            {if is_name { "Enter the name as hex" } else { "Enter as hex" }}
+        </label>
+    }
+    .into_any()
 }
 
-/// Renders a note on how the text represents the value, or the switch for indenting compact JSON.
+/// Renders a note on how the text represents the value, or the switch to another notation.
 fn notation_hint(state: EditorState) -> AnyView {
     let notation = state
         .start
@@ -441,7 +394,7 @@ fn notation_hint(state: EditorState) -> AnyView {
     };
 
     let hint = match notation {
-        Notation::Text => return ().into_any(),
+        Notation::Text => return hex_switch(state.text, state.notation, false),
         Notation::DosText => "Lines are saved with CRLF endings, as before.",
         Notation::MixedText => "Each line keeps its line ending.",
         Notation::Hex => "Binary value, edited as hex.",
@@ -461,7 +414,7 @@ fn notation_hint(state: EditorState) -> AnyView {
 
 /// Edit step: the value beside its diff, and the name of a new key.
 #[component]
-fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
+fn Write(state: EditorState, save: Callback<Edit>) -> impl IntoView {
     let confirm: ConfirmContext = expect_context();
     let proceed = move || untrack(|| state.submit(confirm, save));
     let submit = move |event: SubmitEvent| {
@@ -481,33 +434,36 @@ fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
     });
 
     let name = state.is_new().then(|| {
-        view! { <Field id="new-key" label="Key" value=state.new_key autocomplete="off" focus=true/> }
+        view! {
+            <Field id="new-key" label="Key" value=state.new_key autocomplete="off" focus=true/>
+            <div class="field">{hex_switch(state.new_key, state.key_notation, true)}</div>
+        }
     });
-    let current_lease = state.base.with_untracked(|base| base.lease);
+    let current_lease = state.base.with_value(|base| base.lease);
     let draft_notice = state.is_kept.then(|| {
         view! { <p class="callout">"Unsaved draft restored. Discard it to see the stored value."</p> }
     });
-    let auth = use_auth();
 
+    let selected = expect_context::<KeysContext>().selected;
+    let base_revision = state.base.with_value(|base| base.revision);
+    let change_notice = move || {
+        let has_changed =
+            base_revision != 0 && selected.with(|selected| selected.last_change > base_revision);
+        has_changed.then(|| view! { <p class="callout">"This key has changed since you opened it. Saving shows both changes first."</p> })
+    };
+
+    let readable = use_auth().readable();
     let overwrite_warning = move || {
-        // Only the server knows, because a role may also grant a range.
-        let is_listed = |key: &str| {
-            auth.readable()
-                .iter()
-                .any(|prefix| key.as_bytes().starts_with(&prefix.bytes()))
-        };
-        let may_be_unreadable = state
-            .new_key
-            .with(|key| !key.is_empty() && !auth.can_read_all() && !is_listed(key));
-        (state.is_new() && may_be_unreadable).then(|| {
-            view! { <p class="callout">"If you cannot read this key and it exists, it will be overwritten."</p> }
+        let key = state.key();
+        let is_unreadable = !key.is_empty() && !readable.has_key(&key);
+        (state.is_new() && is_unreadable).then(|| {
+            view! { <p class="callout">"You may not read this key. If it exists, it will be overwritten."</p> }
         })
     };
 
     let command = move || {
-        state.new_key.track();
         let key = Some(state.key()).filter(|key| !key.is_empty())?;
-        let lease = state.lease.get().flag(state.expected_revision() != 0);
+        let lease = state.lease.get().flag(base_revision != 0);
         let text = value_text::put_command(&key, &state.value().ok()?, &lease);
         Some(view! { <p class="muted small">"Equivalent command:"</p> <CommandLine text/> })
     };
@@ -517,6 +473,7 @@ fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
             <fieldset class="form" disabled=state.busy>
                 <div class="form">
                     {draft_notice}
+                    {change_notice}
                     {name}
                     {overwrite_warning}
                     {state.kubernetes_warning()}
@@ -578,9 +535,9 @@ fn consequences(state: EditorState) -> AnyView {
     let value = Memo::new(move |_| state.value().ok());
     let diff = move || {
         let after = state.edited(value.get()?);
-        Some(view! { <ValueDiff before=state.base.get() after label="Your change"/> })
+        Some(view! { <ValueDiff before=state.base.get_value() after label="Your change"/> })
     };
-    view! { <div class="field"><h3>"Your change"</h3>{diff}</div> <WatchedBy key=state.key()/> }
+    view! { <div class="field"><h3>"Your change"</h3>{diff}</div> <WatchedBy key=untrack(|| state.key())/> }
         .into_any()
 }
 
@@ -616,17 +573,13 @@ fn Discard(state: EditorState) -> impl IntoView {
 ///
 /// Continuing to edit keeps that base, so every save returns here. Only "Overwrite" writes over their change.
 #[component]
-fn Conflict(
-    state: EditorState,
-    save: Callback<Vec<u8>>,
-    theirs: TheirChange,
-    ours: Vec<u8>,
-) -> impl IntoView {
-    let TheirChange {
-        version: theirs,
+fn ConflictView(state: EditorState, save: Callback<Edit>, conflict: Conflict) -> impl IntoView {
+    let Conflict {
+        theirs,
         author,
-    } = theirs;
-    let base = state.base.get_untracked();
+        ours,
+    } = conflict;
+    let base = state.base.get_value();
     let author = author.unwrap_or_else(|| "another client".to_owned());
     let revision = format::signed(theirs.revision);
     let message = match theirs.revision {
@@ -642,11 +595,7 @@ fn Conflict(
     let before = base.clone();
     let original = Notation::of(&base.value).write(&base.value);
     let (new_base, value) = (theirs.clone(), ours.clone());
-    let overwrite = move |_| {
-        state.base.set(new_base.clone());
-        state.base_key.set(state.key());
-        save.run(value.clone());
-    };
+    let overwrite = move |_| save.run(untrack(|| state.edit(value.clone(), new_base.clone())));
 
     view! {
         <div class="form edit">
@@ -661,7 +610,7 @@ fn Conflict(
             <div class="form-buttons">
                 <Discard state/>
                 <button class="destructive" disabled=state.busy on:click=overwrite>"Overwrite"</button>
-                <button class="primary" disabled=state.busy on:click=move |_| state.step.set(EditorStep::Write)>"Continue editing"</button>
+                <button class="primary" disabled=state.busy on:click=move |_| state.editor.update(Editor::continue_editing)>"Continue editing"</button>
             </div>
         </div>
     }

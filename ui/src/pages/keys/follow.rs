@@ -1,68 +1,88 @@
 //! Keeps a view of keys live, without downloading it again while only other keys change.
 
 use kvorum_admin_api::queries::ChangeCheckQuery;
-use kvorum_admin_api::{base64, endpoints};
+use kvorum_admin_api::{base64, endpoints, format};
+use kvorum_ui_logic::live::ConnectionStatus;
+pub(crate) use kvorum_ui_logic::pages::keys::follow::Watched;
+use kvorum_ui_logic::pages::keys::follow::{FollowRequest, Follower, Freshness};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use crate::api;
 use crate::live_context::use_live;
 
-/// The keys that a view shows.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Watched {
-    pub(crate) prefix: Vec<u8>,
-    /// True if the view shows only how many keys each subfolder has.
-    pub(crate) is_shallow: bool,
-    /// Revision at which the view was loaded; `None` if that failed.
-    pub(crate) revision: Option<i64>,
-}
-
-/// Increments `refresh` when the watched keys have changed. `watched` is `None` while the view is loading or paused, so
-/// requests do not pile up on a slow link. Returns the latest revision at which the view is known to be current.
-///
-/// The store's revision arrives once a second. Each new one causes at most one request, `interval_ms` after the last.
+/// Increments `reload` when the watched keys have changed. `watched` is `None` while the view is loading or paused, so
+/// requests do not pile up on a slow link. Requests are at least `interval_ms` apart.
 pub(crate) fn follow_changes(
     watched: Memo<Option<Watched>>,
-    refresh: RwSignal<u32>,
+    reload: RwSignal<u32>,
     interval_ms: u64,
-) -> Memo<Option<i64>> {
+) -> Memo<Freshness> {
     let live = use_live();
     let store_revision = live.select(|overview| overview.now.store.revision);
-    let is_checking = RwSignal::new(false);
-    let checked = RwSignal::new(None::<(Watched, i64)>);
-    let unchanged_until = Memo::new(move |_| {
-        let (keys, revision) = checked.get()?;
-        (Some(keys) == watched.get()).then_some(revision)
+    let follower = RwSignal::new(Follower::new(interval_ms));
+
+    Effect::new(move || {
+        live.clock_ms.track();
+        let (keys, revision) = (watched.get(), store_revision.get());
+        let request = follower
+            .try_update(|follower| follower.advance(keys.as_ref(), revision, api::now_ms()));
+
+        match request.flatten() {
+            Some(FollowRequest::Check(keys, after)) => spawn_local(async move {
+                let unchanged_until = check(&keys, after).await;
+                if follower.try_update(|follower| follower.complete_check(keys, unchanged_until))
+                    == Some(true)
+                {
+                    let _ = reload.try_update(|count| *count += 1);
+                }
+            }),
+            Some(FollowRequest::Reload) => reload.update(|count| *count += 1),
+            None => {}
+        }
     });
 
-    // The effect's value is the store's revision at the last request, and the time of that.
-    Effect::new(move |last: Option<(i64, u64)>| {
-        let now = (store_revision.get(), live.clock_ms.get());
-        let last = last.unwrap_or_default();
-        let is_due = !is_checking.get() && now.0 != last.0 && now.1.abs_diff(last.1) >= interval_ms;
-        let Some(keys) = watched.get().filter(|_| is_due) else {
-            return last;
-        };
+    Memo::new(move |_| {
+        let (keys, revision) = (watched.get(), store_revision.get());
+        follower.with(|follower| follower.freshness(keys.as_ref(), revision))
+    })
+}
 
-        match unchanged_until.get_untracked().or(keys.revision) {
-            Some(after) if after == now.0 => {}
-            Some(after) => {
-                is_checking.set(true);
-                spawn_local(async move {
-                    if let Some(revision) = check(&keys, after).await {
-                        let _ = checked.try_set(Some((keys, revision)));
-                    } else {
-                        let _ = refresh.try_update(|count| *count += 1);
-                    }
-                    let _ = is_checking.try_set(false);
-                });
-            }
-            None => refresh.update(|count| *count += 1),
+/// Returns the counter of one view, which also increases whenever `cause` changes.
+pub(super) fn reload_counter(cause: impl Fn() -> (u32, i64) + 'static) -> RwSignal<u32> {
+    let reload = RwSignal::new(0);
+    Effect::new(move |before: Option<(u32, i64)>| {
+        let now = cause();
+        if before.is_some_and(|before| before != now) {
+            reload.update(|count| *count += 1);
         }
         now
     });
-    unchanged_until
+    reload
+}
+
+/// Says whether a view is live, and which revision it shows. `loaded` is the one at which it was read.
+#[component]
+pub(super) fn LivePin(
+    is_following: Signal<bool>,
+    freshness: Memo<Freshness>,
+    loaded: Signal<i64>,
+) -> impl IntoView {
+    // A member without a leader, or a lost connection, delivers no changes.
+    let live = use_live();
+    let has_leader = live.select(|overview| overview.raft.leader_id.is_some());
+    let is_live = Memo::new(move |_| {
+        let is_connected = has_leader.get() && live.connection_status() == ConnectionStatus::Live;
+        is_connected && is_following.get() && !freshness.get().is_behind
+    });
+    let revision = move || format::signed(freshness.get().revision.unwrap_or_else(|| loaded.get()));
+
+    view! {
+        <span class="pin" data-level=move || is_live.get().then_some("good")>
+            <i class="dot"></i>{move || if is_live.get() { "Live at revision " } else { "Revision " }}{revision}
+        </span>
+    }
+    .into_any()
 }
 
 /// Returns the revision up to which the keys are unchanged. After an error, the view's own request reports the problem.

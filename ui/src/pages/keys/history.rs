@@ -6,6 +6,7 @@ use kvorum_ui_logic::pages::keys::rows::preview;
 use leptos::prelude::*;
 
 use super::KeysContext;
+use super::follow::reload_counter;
 use super::version_diff::DiffBody;
 use crate::api;
 use crate::async_value::use_async_value;
@@ -15,12 +16,16 @@ use crate::components::{ErrorView, Skeleton, Timestamp, author_badge};
 /// Number of changes that are listed at first, and the most that the server sends.
 const LIMITS: [i64; 2] = [50, 500];
 
-/// `changed` increases when the key has changed.
 #[component]
-pub(super) fn HistorySection(
-    params: Memo<(Vec<u8>, Option<i64>)>,
-    changed: RwSignal<u32>,
-) -> impl IntoView {
+pub(super) fn HistorySection(params: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoView {
+    let context: KeysContext = expect_context();
+    let changed = reload_counter(move || {
+        (
+            context.refresh.get(),
+            context.selected.with(|selected| selected.last_change),
+        )
+    });
+
     let limit = RwSignal::new(LIMITS[0]);
     // For a page of older changes, its key and the revision before which it starts.
     let page = RwSignal::new(None::<(Vec<u8>, i64)>);
@@ -178,7 +183,7 @@ fn Details(
 
     let params = Memo::new(move |_| ((key.clone(), Some(revision)), context.is_revealed()));
     let diff = if revision > compacted {
-        view! { <DiffBody params revision=revision - 1/> }.into_any()
+        view! { <DiffBody params revision=revision - 1 reload=context.refresh/> }.into_any()
     } else {
         view! { <p class="empty-text">"The version before this one has been compacted."</p> }
             .into_any()

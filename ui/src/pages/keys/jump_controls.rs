@@ -8,9 +8,13 @@ use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
+use super::follow::{Watched, follow_changes};
 use super::{KeysContext, requests};
 use crate::api::PAGE_SIZE;
 use crate::async_value::use_async_value;
+
+/// Shortest time between two outlines.
+const OUTLINE_INTERVAL_MS: u64 = 10_000;
 
 #[component]
 pub(super) fn JumpControls(listing: Memo<KeyListing>) -> impl IntoView {
@@ -59,7 +63,7 @@ fn KeyField() -> impl IntoView {
     }
 }
 
-/// Slider that moves the listing to any row. Its outline reads every name, so it does not follow the store live.
+/// Slider that moves the listing to any row. Its outline reads every name, so it follows the store slowly.
 #[component]
 fn RowSlider() -> impl IntoView {
     let context: KeysContext = expect_context();
@@ -70,9 +74,14 @@ fn RowSlider() -> impl IntoView {
         ..KeysUrl::default()
     });
 
-    let outline = use_async_value(params, context.refresh, move |params| async move {
+    let reload = RwSignal::new(0);
+    let outline = use_async_value(params, reload, move |params| async move {
         requests::outline(&params).await
     });
+    let watched = Memo::new(move |_| {
+        outline.with(|outline| Watched::listed(&params.get(), outline, |outline| outline.revision))
+    });
+    follow_changes(watched, reload, OUTLINE_INTERVAL_MS);
 
     // If the outline fails to load, hide the slider. The listing already reports the error.
     let lines = Memo::new(move |_| {
@@ -114,8 +123,9 @@ fn RowSlider() -> impl IntoView {
         }
     };
 
+    let has_outline = Memo::new(move |_| lines.get().is_some());
     move || {
-        let lines = lines.get()?;
+        has_outline.get().then_some(())?;
         let label = move || position().map(|position| position.describe());
         let row = move || position().map_or(0, |position| position.row);
         let slider = view! {
@@ -124,7 +134,7 @@ fn RowSlider() -> impl IntoView {
                     type="range"
                     aria-label="Go to row"
                     min="0"
-                    max=lines.saturating_sub(1)
+                    max=move || lines.get().unwrap_or_default().saturating_sub(1)
                     step=PAGE_SIZE
                     prop:value=move || row().to_string()
                     aria-valuetext=label

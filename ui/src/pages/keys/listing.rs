@@ -1,16 +1,14 @@
 //! One page of the key listing: folders, keys and pagination.
 
 use kvorum_admin_api::KeyListing;
-use kvorum_admin_api::format;
 use kvorum_ui_logic::keys_url::KeysUrl;
-use kvorum_ui_logic::live::ConnectionStatus;
 use kvorum_ui_logic::pages::keys::listing::{describe_position, parent_of};
 use leptos::prelude::*;
 
 use super::KeysContext;
+use super::follow::LivePin;
 use super::jump_controls::JumpControls;
 use super::rows::KeyTable;
-use crate::live_context::use_live;
 
 #[component]
 pub(super) fn Listing() -> impl IntoView {
@@ -63,18 +61,8 @@ fn Footer(listing: Memo<KeyListing>) -> impl IntoView {
             .map(|href| view! { <a href=href class="button">"Next page"</a> })
     };
 
-    // A member without a leader, or a lost connection, delivers no changes.
-    let live = use_live();
-    let has_leader = live.select(|overview| overview.raft.leader_id.is_some());
-    let is_live = move || {
-        context.url.with(KeysUrl::is_live)
-            && has_leader.get()
-            && live.connection_status() == ConnectionStatus::Live
-    };
-    let revision = move || {
-        let listed = listing.with(|listing| listing.revision);
-        format::signed(context.unchanged_until.get().unwrap_or(listed))
-    };
+    let is_following = Signal::derive(move || context.url.with(KeysUrl::is_live));
+    let loaded = Signal::derive(move || listing.with(|listing| listing.revision));
     // A backup has no counts or outlines of whole folders.
     let is_store = Memo::new(move |_| context.url.with(|url| url.backup.is_none()));
 
@@ -82,9 +70,7 @@ fn Footer(listing: Memo<KeyListing>) -> impl IntoView {
         <footer>
             <span class="muted">{move || is_store.get().then(count)}</span>
             <span class="spacer"></span>
-            <span class="pin" data-level=move || is_live().then_some("good")>
-                <i class="dot"></i>{move || if is_live() { "Live at revision " } else { "Revision " }}{revision}
-            </span>
+            <LivePin is_following freshness=context.freshness loaded/>
             {first}
             {next}
             <Show when=move || is_store.get()><JumpControls listing/></Show>

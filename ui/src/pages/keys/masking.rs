@@ -8,6 +8,7 @@ use kvorum_ui_logic::components::dialogs::confirm::form::{
 };
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::icons::IconName;
+use kvorum_ui_logic::pages::keys::selected_key::Reveal;
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -23,17 +24,17 @@ const TITLE: &str = "Masked prefixes";
 #[component]
 pub(super) fn MaskedValue() -> impl IntoView {
     let context: KeysContext = expect_context();
-    let reveal = move |_| {
-        context
-            .revealed
-            .set(context.url.with_untracked(|url| url.key.clone()))
+    let reveal = move |_| context.set_reveal(Reveal::Revealed);
+    let headline = move || match context.reveal() {
+        Reveal::Outdated => "This value has changed, and is masked again.",
+        Reveal::Masked | Reveal::Revealed => "This value is masked.",
     };
 
     view! {
         <section class="value" aria-label="Value">
             <div class="masked-value">
                 <p>
-                    <b>"This value is masked."</b>
+                    <b>{headline}</b>
                     <span class="muted small">"Revealing it is recorded in the audit log."</span>
                 </p>
                 <button on:click=reveal><Icon shape=IconName::Eye/>"Reveal"</button>

@@ -1,11 +1,14 @@
 //! Keys page: browses folders and keys under a prefix, with a side panel for a key, the editor or bulk actions. Its second
 //! tab is `changes`. Every write of many keys, such as a rollback, is previewed by `plan`.
 
+mod access;
 mod bulk;
 mod changes;
 mod code;
+mod deletion;
 mod draft;
 mod editor;
+mod editor_store;
 mod file_selection;
 mod file_upload;
 mod follow;
@@ -29,13 +32,14 @@ mod version_diff;
 mod watchers;
 
 use kvorum_admin_api::backups::OpenBackupRequest;
-use kvorum_admin_api::changes::common_folder;
-use kvorum_admin_api::{ByteString, ErrorCode, KeyListing};
+use kvorum_admin_api::{ErrorCode, KeyListing};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::async_value::AsyncValue;
-use kvorum_ui_logic::keys_url::{DELIMITER, KeysUrl};
-use kvorum_ui_logic::pages::keys::ListingState;
+use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::pages::keys::follow::Freshness;
 use kvorum_ui_logic::pages::keys::listing::from_backup;
+use kvorum_ui_logic::pages::keys::selected_key::{Reveal, SelectedKey};
+use kvorum_ui_logic::pages::keys::{ListingState, OpenPanel};
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
@@ -49,9 +53,11 @@ use crate::components::{
 };
 use crate::query::use_query;
 use crate::shortcuts::{self, EscapeTarget};
+use access::{NotReadable, PartialNotice};
 use draft::UnsavedEdits;
 use editor::KeyEditor;
 use file_upload::UploadMenu;
+use follow::reload_counter;
 use listing::Listing;
 use masking::MaskedPrefixesButton;
 use panel::KeyPanel;
@@ -73,23 +79,27 @@ struct KeysContext {
     listing: RwSignal<AsyncValue<KeyListing>>,
     /// Whether the displayed listing is that of a previous URL.
     is_outdated: Memo<bool>,
+    freshness: Memo<Freshness>,
     /// Incremented to repeat all requests, such as after a write.
     refresh: RwSignal<u32>,
-    /// Incremented with `refresh`, and also whenever the listed keys change while the page is live.
-    live_refresh: RwSignal<u32>,
-    /// Later revision at which the listing is known to be the same.
-    unchanged_until: Memo<Option<i64>>,
     /// In a backup, the revision before keys under the prefix were deleted.
     before_deletion: RwSignal<Option<i64>>,
-    /// Masked key that the user has revealed. It is not in the URL, so that opening a link reveals nothing.
-    revealed: RwSignal<Option<Vec<u8>>>,
+    selected: RwSignal<SelectedKey>,
 }
 
 impl KeysContext {
+    fn reveal(self) -> Reveal {
+        self.url
+            .with(|url| self.selected.with(|selected| selected.reveal(url)))
+    }
+
     /// Returns `true` if the user has revealed the selected key.
     fn is_revealed(self) -> bool {
-        let revealed = self.revealed.get();
-        revealed.is_some() && self.url.with(|url| url.key == revealed)
+        self.reveal() == Reveal::Revealed
+    }
+
+    fn set_reveal(self, reveal: Reveal) {
+        self.selected.update(|selected| selected.set_reveal(reveal));
     }
 }
 
@@ -98,12 +108,13 @@ pub(crate) fn KeysPage() -> impl IntoView {
     let query = use_query();
     let url = Memo::new(move |_| query.with(|query| KeysUrl::parse(|name| query.get(name))));
     let refresh = RwSignal::new(0);
-    let listed = Memo::new(move |_| url.with(KeysUrl::listing));
     let auth = use_auth();
-    let live_refresh = RwSignal::new(0);
+
+    let listed = Memo::new(move |_| url.with(KeysUrl::listing));
+    let reload = reload_counter(move || (refresh.get(), 0));
     let answered = RwSignal::new(None);
     let before_deletion = RwSignal::new(None);
-    let listing = use_async_value(listed, live_refresh, move |url| async move {
+    let listing = use_async_value(listed, reload, move |url| async move {
         let page = match &url.backup {
             Some(point) => backup_page(point, &url, before_deletion).await,
             None => api::keys(&url).await,
@@ -113,25 +124,18 @@ pub(crate) fn KeysPage() -> impl IntoView {
         }
         page
     });
-    let unchanged_until = follow_store(url, listing, refresh, live_refresh);
-    let revealed = RwSignal::new(None);
+    let watched = Memo::new(move |_| {
+        listing.with(|listing| Watched::listed(&listed.get(), listing, |page| page.revision))
+    });
+
     provide_context(KeysContext {
         url,
         listing,
         is_outdated: Memo::new(move |_| answered.get() != Some(listed.get())),
+        freshness: follow_changes(watched, reload, 0),
         refresh,
-        live_refresh,
-        unchanged_until,
         before_deletion,
-        revealed,
-    });
-
-    // Mask the value again when another key is selected.
-    let selected = Memo::new(move |_| url.with(|url| url.key.clone()));
-    Effect::new(move || {
-        // A memo that is only tracked, and never read, does not follow its sources.
-        selected.with(|_| ());
-        revealed.set(None);
+        selected: follow_selected_key(url, refresh),
     });
 
     close_on_esc(url);
@@ -166,6 +170,7 @@ pub(crate) fn KeysPage() -> impl IntoView {
             <PastBanner/>
             <UnsavedEdits/>
             <Toolbar/>
+            <PartialNotice prefix=Signal::derive(move || url.get().prefix)/>
             <div class="columns">
                 <section class="browser" aria-label="Key browser">
                     {move || if searching.get() {
@@ -204,9 +209,12 @@ fn PageMenu() -> impl IntoView {
         bulk.href()
     };
     let can_copy = Memo::new(move |_| {
-        url.with(|url| url.is_live() && !url.prefix.is_empty()) && auth.can_write_any()
+        let is_source = |url: &KeysUrl| {
+            url.is_live() && !url.prefix.is_empty() && auth.readable().has_all_under(&url.prefix)
+        };
+        url.with(is_source) && auth.can_write_any()
     });
-    let can_rename = move || can_copy.get() && url.with(|url| auth.can_write(&url.prefix));
+    let can_rename = move || can_copy.get() && url.with(|url| auth.can_change_folder(&url.prefix));
     let copy = move |is_rename| {
         confirm.open(copy_form(
             dialog,
@@ -241,62 +249,39 @@ async fn backup_page(
     Ok(from_backup(&url.prefix, backup.revision, page))
 }
 
-/// Increments `live_refresh` after `refresh`, and after the shown keys have changed unless they are those of the past.
-fn follow_store(
-    url: Memo<KeysUrl>,
-    listing: RwSignal<AsyncValue<KeyListing>>,
-    refresh: RwSignal<u32>,
-    live_refresh: RwSignal<u32>,
-) -> Memo<Option<i64>> {
-    Effect::new(move |before: Option<u32>| {
-        if before.is_some_and(|before| before != refresh.get()) {
-            live_refresh.update(|count| *count += 1);
-        }
-        refresh.get()
+/// Returns the state of the selected key, which learns of each of its changes.
+fn follow_selected_key(url: Memo<KeysUrl>, refresh: RwSignal<u32>) -> RwSignal<SelectedKey> {
+    let selected = RwSignal::new(SelectedKey::default());
+    Effect::new(move || {
+        let url = url.get();
+        selected.update(|selected| selected.navigate(&url));
+    });
+
+    let key = Memo::new(move |_| url.with(|url| url.key.clone().filter(|_| url.backup.is_none())));
+    let reload = reload_counter(move || (refresh.get(), 0));
+    let read_at = use_async_value(key, reload, move |key| async move {
+        let Some(key) = key else {
+            return Ok(0);
+        };
+
+        let history = api::history(&key, None, 1).await?;
+        let last_change = history.versions.first().map(|version| version.revision);
+        let _ = selected.try_update(|selected| {
+            selected.history_read(&key, last_change, history.current_revision)
+        });
+        Ok(history.current_revision)
     });
 
     let watched = Memo::new(move |_| {
-        let url = url.get();
-        let (is_loading, revision) = listing.with(|listing| {
-            (
-                listing.loading,
-                listing.value.as_ref().map(|page| page.revision),
-            )
-        });
-
-        // A link can select a key that the listing does not show.
-        let key = url.key.as_deref().unwrap_or(&url.prefix);
-        let name = key.strip_prefix(&url.prefix[..]);
-        (url.is_live() && !is_loading).then(|| Watched {
-            prefix: name
-                .map_or(common_folder(&url.prefix, key), |_| &url.prefix)
-                .to_vec(),
-            is_shallow: !url.flat && name.is_some_and(|name| !name.contains(&DELIMITER)),
-            revision,
+        let read_at = read_at.get();
+        Some(Watched {
+            prefix: key.get().filter(|_| !read_at.loading)?,
+            is_shallow: true,
+            revision: read_at.value,
         })
     });
-    follow_changes(watched, live_refresh, 0)
-}
-
-/// Side panel next to the listing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum OpenPanel {
-    Key,
-    BackupKey,
-    Editor,
-    /// Bulk actions for all keys under the prefix.
-    Prefix,
-}
-
-impl OpenPanel {
-    fn of(url: &KeysUrl) -> Option<Self> {
-        match url.key {
-            _ if url.edit => Some(Self::Editor),
-            Some(_) if url.backup.is_some() => Some(Self::BackupKey),
-            Some(_) => Some(Self::Key),
-            None => url.bulk_actions.then_some(Self::Prefix),
-        }
-    }
+    follow_changes(watched, reload, 0);
+    selected
 }
 
 /// Renders the listing according to its `ListingState`.
@@ -321,59 +306,14 @@ fn ListingView() -> impl IntoView {
             let latest = context.url.with_untracked(|url| url.latest().href());
             let is_forbidden = |failure: &ApiError| failure.code == Some(ErrorCode::Forbidden);
             match failure {
-                Some(failure) if is_forbidden(&failure) => view! { <ReadablePrefixes/> }.into_any(),
+                Some(failure) if is_forbidden(&failure) => {
+                    view! { <NotReadable all="/keys"/> }.into_any()
+                }
                 failure => failure
                     .map(|failure| view! { <ErrorView failure refresh=context.refresh latest/> })
                     .into_any(),
             }
         }
-    }
-}
-
-/// Shown instead of a forbidden prefix. Links to the readable prefixes, or redirects from the root if there is only
-/// one.
-#[component]
-fn ReadablePrefixes() -> impl IntoView {
-    let context: KeysContext = expect_context();
-    let url = context.url.get_untracked();
-    let link = |key: ByteString| {
-        let key = key.bytes();
-        let href = url.under(&key).href();
-        view! { <li><a href=href><code>{bytes::escaped(&key)}</code></a></li> }
-    };
-
-    let readable = use_auth().readable();
-    if let [only] = &readable[..]
-        && url.prefix.is_empty()
-    {
-        let options = NavigateOptions {
-            replace: true,
-            ..NavigateOptions::default()
-        };
-        let navigate = use_navigate();
-        let to = url.under(&only.bytes()).href();
-        request_animation_frame(move || navigate(&to, options));
-    }
-
-    let links: Vec<_> = readable.into_iter().map(link).collect();
-    let (title, text) = match (links.is_empty(), url.prefix.is_empty()) {
-        (true, _) => (
-            "No readable keys",
-            "Ask an administrator for a role with read access. With write access, you can still create keys.",
-        ),
-        (false, true) => ("Your keys", "You have read access to these prefixes:"),
-        (false, false) => (
-            "Permission denied",
-            "You have read access to these prefixes:",
-        ),
-    };
-
-    view! {
-        <div class="notice">
-            <h2>{title}</h2>
-            <p>{text}</p>
-            <ul>{links}</ul>
-        </div>
     }
 }
 
@@ -385,6 +325,11 @@ fn NoKeys() -> impl IntoView {
     move || {
         let url = context.url.get();
         let (title, text, key) = match &url.prefix[..] {
+            prefix if !auth.readable().has_all_under(prefix) => (
+                "No keys found",
+                "None of the keys that you may read here exists.".to_owned(),
+                [prefix, b"greeting"].concat(),
+            ),
             [] => (
                 "No keys yet",
                 "Create the first one here, or on a member's host:".to_owned(),

@@ -9,6 +9,8 @@ use kvorum_ui_logic::text::bytes::{self, is_kubernetes_key};
 use leptos::prelude::*;
 
 use super::KeysContext;
+use super::deletion::delete_keys;
+use super::follow::reload_counter;
 use super::history::HistorySection;
 use super::masking::MaskedValue;
 use super::plan::{PlanDialog, copy_form};
@@ -31,9 +33,6 @@ const LEASE_REFRESH_MS: u32 = 2000;
 /// The fetched key, or `None` if it does not exist.
 type FetchedKey = AsyncValue<Option<KeyDetail>>;
 
-/// A key, and the revision of its last change if one is retained.
-type LatestChange = (Vec<u8>, Option<i64>);
-
 #[component]
 pub(super) fn KeyPanel() -> impl IntoView {
     let context: KeysContext = expect_context();
@@ -42,12 +41,30 @@ pub(super) fn KeyPanel() -> impl IntoView {
         url.with(|url| (url.key.clone().unwrap_or_default(), url.key_revision()))
     });
     let request = Memo::new(move |_| (params.get(), context.is_revealed()));
-    let changed = use_key_changes(params);
-    let view = use_async_value(
-        request,
-        changed,
-        move |((key, revision), reveal)| async move { api::key(&key, revision, reveal).await },
-    );
+    let selected = context.selected;
+    let reload = reload_counter(move || {
+        (
+            context.refresh.get(),
+            selected.with(|selected| selected.reloads).into(),
+        )
+    });
+    let view = use_async_value(request, reload, move |sent| async move {
+        let ((key, revision), reveal) = &sent;
+        let known_change = selected.try_with_untracked(|selected| selected.last_change);
+        let detail = api::key(key, *revision, *reveal).await?;
+
+        // The response for a missing key has no revision.
+        let read_at = detail
+            .as_ref()
+            .map(|detail| detail.revision)
+            .or(known_change);
+        if let Some(read_at) =
+            read_at.filter(|_| request.try_get_untracked().as_ref() == Some(&sent))
+        {
+            selected.update(|selected| selected.value_read(key, read_at));
+        }
+        Ok(detail)
+    });
     let name = Memo::new(move |_| params.with(|(key, _)| bytes::escaped(key)));
     let close = move || url.with(|url| url.closed().href());
 
@@ -75,7 +92,7 @@ pub(super) fn KeyPanel() -> impl IntoView {
         view! {
             <OldVersion view/>
             {move || body(shown, context)}
-            <VersionDiff params=request/>
+            <VersionDiff params=request reload/>
             {move || view! { <WatchedBy key=params.get().0/> }}
         }
     };
@@ -95,40 +112,9 @@ pub(super) fn KeyPanel() -> impl IntoView {
                 </a>
             </header>
             <nav class="tabs" aria-label="Key">{tab("Value", false)}{tab("History", true)}</nav>
-            {move || if is_history.get() { view! { <HistorySection params changed/> }.into_any() } else { value().into_any() }}
+            {move || if is_history.get() { view! { <HistorySection params/> }.into_any() } else { value().into_any() }}
         </article>
     }
-}
-
-/// Returns a counter that increases when the selected key changes, or the page is refreshed.
-///
-/// A value may be large, and each read of a revealed one is audited, so only the key's last revision is polled.
-fn use_key_changes(params: Memo<(Vec<u8>, Option<i64>)>) -> RwSignal<u32> {
-    let context: KeysContext = expect_context();
-    let key = Memo::new(move |_| params.with(|(key, _)| key.clone()));
-    let latest = use_async_value(key, context.live_refresh, move |key| async move {
-        let history = api::history(&key, None, 1).await?;
-        Ok((
-            key,
-            history.versions.first().map(|version| version.revision),
-        ))
-    });
-    let latest = Memo::new(move |_| latest.with(|latest| latest.value.clone()));
-
-    let changed = RwSignal::new(0);
-    Effect::new(move |before: Option<(Option<LatestChange>, u32)>| {
-        let now = (latest.get(), context.refresh.get());
-        let is_due = before.is_some_and(|(last, refreshes)| {
-            let has_changed =
-                matches!((&last, &now.0), (Some((a, old)), Some((b, new))) if a == b && old != new);
-            refreshes != now.1 || has_changed && !untrack(|| context.is_revealed())
-        });
-        if is_due {
-            changed.update(|count| *count += 1);
-        }
-        now
-    });
-    changed
 }
 
 /// Edit and Delete buttons, shown for the latest version to users who may write the key.
@@ -190,7 +176,6 @@ fn has_full_value(view: &FetchedKey) -> bool {
 
 fn confirm_delete(row: &KeySummary, undo: &str) -> Confirmation {
     let key = row.key.bytes();
-    let seen = row.mod_revision;
     let name = bytes::escaped(&key);
     let command = bytes::shell_key(&key);
 
@@ -205,10 +190,7 @@ fn confirm_delete(row: &KeySummary, undo: &str) -> Confirmation {
         text,
         "Delete",
         format!("etcdctl del {command}"),
-        move || {
-            let key = key.clone();
-            async move { api::delete(&key, seen).await.map(drop) }
-        },
+        delete_keys(std::slice::from_ref(row)),
     )
 }
 

@@ -11,6 +11,7 @@ use leptos::prelude::*;
 use web_sys::HtmlInputElement;
 
 use super::bulk::{Bulk, BulkView};
+use super::follow::{Watched, follow_changes, reload_counter};
 use super::plan::PlanDialog;
 use super::{KeysContext, requests};
 use crate::async_value::use_async_value;
@@ -22,6 +23,8 @@ use crate::live_context::use_live;
 const ALL: &str = "all keys";
 /// Share of the quota above which members compact by default.
 const COMPACTING_USAGE: f64 = 0.5;
+/// Shortest time between two counts of the keys.
+const LIVE_INTERVAL_MS: u64 = 1500;
 
 #[component]
 pub(super) fn PrefixPanel() -> impl IntoView {
@@ -34,38 +37,41 @@ pub(super) fn PrefixPanel() -> impl IntoView {
         ..KeysUrl::default()
     });
 
-    let outline = use_async_value(params, context.refresh, move |params| async move {
+    let prefix = Memo::new(move |_| params.with(|params| params.prefix.clone()));
+
+    let reload = reload_counter(move || (context.refresh.get(), 0));
+    let fetched = use_async_value(params, reload, move |params| async move {
         let outline = requests::outline(&params).await?;
-        Ok((params.prefix, outline))
+        Ok((params, outline))
     });
-
-    // The memo prevents an identical response from rebuilding the form, which would drop the selected file. It also
-    // filters out the response for a previous prefix.
-    let result = Memo::new(move |_| {
-        let prefix = params.with(|params| params.prefix.clone());
-        let (value, failure) =
-            outline.with(|outline| (outline.value.clone(), outline.failure.clone()));
-        (
-            value.filter(|(fetched_prefix, _)| *fetched_prefix == prefix),
-            failure,
-        )
-    });
-
-    let bulk = Bulk::new(context.refresh);
-    let close = move || url.with(|url| url.closed().href());
-    let title = move || params.with(|params| title(&params.prefix));
-    let body = move || {
-        result.with(|result| match result {
-            (Some((prefix, outline)), _) => {
-                view! { <Actions outline=outline.clone() prefix=prefix.clone() bulk/> }.into_any()
-            }
-            (None, Some(failure)) => {
-                view! { <ErrorView failure=failure.clone() refresh=context.refresh latest=String::new()/> }
-                    .into_any()
-            }
-            (None, None) => view! { <Skeleton lines=3/> }.into_any(),
+    let watched = Memo::new(move |_| {
+        fetched.with(|fetched| {
+            Watched::listed(&params.get(), fetched, |(_, outline)| outline.revision)
         })
+    });
+    follow_changes(watched, reload, LIVE_INTERVAL_MS);
+
+    let current = Memo::new(move |_| {
+        let (requested, outline) = fetched.with(|fetched| fetched.value.clone())?;
+        (requested == params.get()).then_some(outline)
+    });
+    let outline = Memo::new(move |_| current.get().unwrap_or_default());
+
+    // A new count must not rebuild the form, which would drop the file that is being selected.
+    let state = Memo::new(move |_| {
+        let failure = fetched.with(|fetched| fetched.failure.clone());
+        (current.with(Option::is_some).then(|| params.get()), failure)
+    });
+    let bulk = Bulk::new(context.refresh);
+    let body = move || match state.get() {
+        (Some(params), _) => view! { <Actions outline params bulk/> }.into_any(),
+        (None, Some(failure)) => {
+            view! { <ErrorView failure refresh=reload latest=String::new()/> }.into_any()
+        }
+        (None, None) => view! { <Skeleton lines=3/> }.into_any(),
     };
+    let close = move || url.with(|url| url.closed().href());
+    let title = move || title(&prefix.get());
 
     view! {
         <article class="card panel prefix-panel" aria-labelledby="key-name">
@@ -80,7 +86,7 @@ pub(super) fn PrefixPanel() -> impl IntoView {
                 </a>
             </header>
             {body}
-            <BulkView bulk/>
+            <BulkView bulk prefix/>
         </article>
     }
     .into_any()
@@ -94,57 +100,64 @@ fn title(prefix: &[u8]) -> String {
 }
 
 #[component]
-fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
-    let confirm: ConfirmContext = expect_context();
-    let can_write = use_auth().can_write(&prefix);
-    let href = requests::export_href(&prefix, outline.revision);
-    let warning = outline.has_kubernetes.then(|| {
-        view! {
-            <p class="callout">
-                "Keys under /registry/ are managed by Kubernetes. Use kubectl to modify them."
-            </p>
-        }
-    });
+fn Actions(outline: Memo<KeyOutline>, params: KeysUrl, bulk: Bulk) -> impl IntoView {
+    let (confirm, dialog): (ConfirmContext, PlanDialog) = (expect_context(), expect_context());
+    let auth = use_auth();
+    let can_import = auth.writable().has_any_under(&params.prefix);
+    let can_delete = auth.readable().has_all_under(&params.prefix)
+        && auth.writable().has_all_under(&params.prefix);
 
-    let text = describe(&outline);
-    let is_empty = outline.lines == 0;
-    let outline = StoredValue::new((prefix, outline));
-    let live = use_live().live;
-    let dialog: PlanDialog = expect_context();
+    let href = StoredValue::new(requests::export_href(&params.prefix, params.revision));
+    let prefix = StoredValue::new(params.prefix);
+    let has_keys = Memo::new(move |_| outline.with(|outline| outline.lines > 0));
+
     let compare = move |event: leptos::ev::Event| {
         let input: HtmlInputElement = event_target(&event);
         let file = input.files().and_then(|files| files.get(0));
         // Otherwise, selecting the same file again would not fire an event.
         input.set_value("");
         if let Some(file) = file {
-            dialog.import(outline.with_value(|(prefix, _)| prefix.clone()), file);
+            dialog.import(prefix.get_value(), file);
         }
     };
 
+    let live = use_live().live;
     let delete = move |_| {
         let undo = live.with_untracked(describe_undo);
-        confirm.open(
-            outline.with_value(|(prefix, outline)| confirm_delete(prefix, outline, undo, bulk)),
-        );
+        confirm.open(confirm_delete(
+            &prefix.get_value(),
+            &outline.get_untracked(),
+            undo,
+            bulk,
+        ));
     };
+    let buttons = move || {
+        has_keys.get().then(|| {
+            let href = href.get_value();
+            view! {
+                <a href=format!("{href}&format=yaml&multiline=true") class="button" download="" rel="external">"Export YAML"</a>
+                <a href=href class="button" download="" rel="external">"Export JSON Lines"</a>
+                {can_delete.then(|| view! { <button class="destructive" on:click=delete>"Delete all"</button> })}
+            }
+        })
+    };
+
     view! {
         <section aria-label="Actions">
-            <p>{text}</p>
-            {warning}
+            <p>{move || outline.with(describe)}</p>
+            {move || outline.with(|outline| outline.has_kubernetes).then(|| view! {
+                <p class="callout">"Keys under /registry/ are managed by Kubernetes. Use kubectl to modify them."</p>
+            })}
             <div class="actions">
-                {(!is_empty).then(|| view! {
-                    <a href=format!("{href}&format=yaml&multiline=true") class="button" download="" rel="external">"Export YAML"</a>
-                    <a href=href class="button" download="" rel="external">"Export JSON Lines"</a>
-                })}
-                <Show when=move || can_write>
-                    {(!is_empty).then(|| view! { <button class="destructive" on:click=delete>"Delete all"</button> })}
+                {buttons}
+                {can_import.then(|| view! {
                     <label class="file">
                         <span>"Import an export, or a flat map in YAML or JSON"</span>
                         <input type="file" on:change=compare/>
                     </label>
-                </Show>
+                })}
             </div>
-            {(!is_empty).then(|| view! {
+            {move || has_keys.get().then(|| view! {
                 <p class="muted small">"An export reveals masked values. If it contains any, it is recorded in the audit log."</p>
             })}
         </section>

@@ -42,11 +42,12 @@ pub(super) async fn revision(query: &str) -> Result<RevisionTime, ApiError> {
     api::get_filtered(endpoints::FindRevision, query).await
 }
 
-/// Returns the download URL for exporting all keys under a prefix.
-pub(super) fn export_href(prefix: &[u8], revision: i64) -> String {
+/// Returns the download URL for exporting the keys under a prefix, at a revision or at the time of the download.
+pub(super) fn export_href(prefix: &[u8], revision: Option<i64>) -> String {
     endpoints::ExportKeys.url(&ExportQuery {
         prefix64: Some(base64::encode_url(prefix)),
-        revision: Some(revision),
+        only_readable: true,
+        revision,
         ..ExportQuery::default()
     })
 }
@@ -76,6 +77,7 @@ pub(crate) async fn changes(url: &ChangesUrl, before: Option<i64>) -> Result<Cha
     let query = ChangesQuery {
         prefix64: Some(base64::encode_url(&url.prefix)),
         author: url.author.clone(),
+        only_readable: true,
         before,
         ..ChangesQuery::default()
     };

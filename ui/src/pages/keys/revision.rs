@@ -95,7 +95,7 @@ fn RollBackButton() -> impl IntoView {
         }
     };
     view! {
-        <Show when=move || url.with(|url| auth.can_write(&url.prefix))>
+        <Show when=move || url.with(|url| auth.can_change_folder(&url.prefix))>
             <button on:click=open>"Roll back to this…"</button>
         </Show>
     }

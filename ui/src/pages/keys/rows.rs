@@ -11,8 +11,8 @@ use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
 use super::KeysContext;
+use super::deletion::delete_keys;
 use super::prefix_panel::describe_undo;
-use crate::api;
 use crate::auth::use_auth;
 use crate::components::{ConfirmContext, Icon, RelativeTime, author_badge};
 use crate::live_context::use_live;
@@ -227,11 +227,7 @@ fn SelectionBar(keys: Memo<Vec<KeySummary>>, selection: Selection) -> impl IntoV
         rows.retain(|row| {
             selection.with_untracked(|selection| selection.contains(&row.key.bytes()))
         });
-        confirm.open(confirm_delete(
-            rows,
-            selection,
-            live.with_untracked(describe_undo),
-        ));
+        confirm.open(confirm_delete(&rows, live.with_untracked(describe_undo)));
     };
 
     view! {
@@ -245,13 +241,13 @@ fn SelectionBar(keys: Memo<Vec<KeySummary>>, selection: Selection) -> impl IntoV
     }
 }
 
-fn confirm_delete(rows: Vec<KeySummary>, selection: Selection, undo: &str) -> Confirmation {
+fn confirm_delete(rows: &[KeySummary], undo: &str) -> Confirmation {
     let title = format!(
         "Delete {}?",
         format::plural(rows.len() as u64, "key", "keys")
     );
     let mut text = format!(
-        "They are deleted one by one, stopping at a key that has been modified in the meantime. {undo}"
+        "They are deleted one by one. A key that has changed in the meantime is kept. {undo}"
     );
     if rows
         .iter()
@@ -260,19 +256,5 @@ fn confirm_delete(rows: Vec<KeySummary>, selection: Selection, undo: &str) -> Co
         text += " Some of these keys are managed by Kubernetes. Use kubectl delete instead.";
     }
 
-    Confirmation::new(title, text, "Delete", String::new(), move || {
-        let rows = rows.clone();
-        async move {
-            for row in rows {
-                // A deleted key leaves the selection, so that a second attempt continues with the rest.
-                let key = row.key.bytes();
-                if selection.try_with_untracked(|selection| selection.contains(&key)) != Some(false)
-                {
-                    api::delete(&key, row.mod_revision).await?;
-                    selection.try_update(|selection| selection.remove(&key));
-                }
-            }
-            Ok(())
-        }
-    })
+    Confirmation::new(title, text, "Delete", String::new(), delete_keys(rows))
 }

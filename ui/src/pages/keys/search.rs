@@ -11,6 +11,7 @@ use leptos::task::spawn_local;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
+use super::follow::{LivePin, follow_changes, reload_counter};
 use super::rows::KeyTable;
 use super::{KeysContext, requests};
 use crate::components::ErrorView;
@@ -21,6 +22,9 @@ const TYPING_PAUSE: Duration = Duration::from_millis(200);
 
 /// Number of new matches after which a search pauses.
 const MATCHES_SHOWN: usize = 100;
+
+/// Shortest time between two searches that a change of the keys causes.
+const LIVE_INTERVAL_MS: u64 = 1500;
 
 /// Searches the names under the prefix while the user types, and also the values on Enter, which reads all of them.
 #[component]
@@ -93,43 +97,63 @@ struct Search {
 }
 
 impl Search {
-    /// Fetches pages until `MATCHES_SHOWN` more matches are found or all keys have been searched.
+    /// Discards the responses to earlier requests, and returns the generation of the next ones.
+    fn supersede(self) -> u32 {
+        self.generation
+            .update_value(|generation| *generation = generation.wrapping_add(1));
+        self.generation.get_value()
+    }
+
+    /// Continues until `MATCHES_SHOWN` more matches are found or all keys have been searched.
     fn resume(self) {
-        let generation = self
-            .generation
-            .with_value(|generation| generation.wrapping_add(1));
-        self.generation.set_value(generation);
-        let params = self.params.get_untracked();
         self.state.update(|state| {
             state.is_running = true;
+            state.is_repeating = false;
+            state.is_stopped = false;
             state.failure = None;
         });
 
-        let match_limit = self.state.with_untracked(|state| state.matches.len()) + MATCHES_SHOWN;
+        let state = self.state.get_untracked();
+        let match_limit = state.matches.len() + MATCHES_SHOWN;
+        self.run(state, match_limit, true);
+    }
+
+    /// Searches the latest revision. The earlier matches stay until that has ended.
+    fn repeat(self) {
+        self.state.update(|state| state.is_repeating = true);
+        let shown = self.state.with_untracked(|state| state.matches.len());
+        self.run(SearchState::default(), shown.max(MATCHES_SHOWN), false);
+    }
+
+    fn run(self, mut state: SearchState, match_limit: usize, shows_progress: bool) {
+        let generation = self.supersede();
+        let params = self.params.get_untracked();
+
         spawn_local(async move {
             loop {
-                let next = self.state.try_with_untracked(|state| state.next.clone());
-                let result = requests::search(&params, next.flatten()).await;
+                let result = requests::search(&params, state.next.clone()).await;
 
                 // Stop if the search was superseded or the component has been unmounted.
                 if self.generation.try_get_value() != Some(generation) {
                     return;
                 }
-
-                let should_continue = self
-                    .state
-                    .try_update(|state| state.add(result, match_limit));
-                if should_continue != Some(true) {
-                    return;
+                if !state.add(result, match_limit) {
+                    return self.state.set(state);
+                }
+                if shows_progress {
+                    self.state.set(state.clone());
                 }
             }
         });
     }
 
     fn stop(self) {
-        self.generation
-            .update_value(|generation| *generation = generation.wrapping_add(1));
-        self.state.update(|state| state.is_running = false);
+        self.supersede();
+        self.state.update(|state| {
+            state.is_running = false;
+            state.is_repeating = false;
+            state.is_stopped = true;
+        });
     }
 }
 
@@ -143,14 +167,25 @@ pub(super) fn SearchResults() -> impl IntoView {
         generation: StoredValue::new(0),
     };
     let state = search.state;
-    let refresh = RwSignal::new(0);
-    Effect::new(move || {
-        search.params.track();
-        context.refresh.track();
+    let refresh = reload_counter(move || (context.refresh.get(), 0));
+    Effect::new(move |before: Option<KeysUrl>| {
         refresh.track();
-        state.set(SearchState::default());
-        search.resume();
+        let params = search.params.get();
+        if before.as_ref() == Some(&params) {
+            search.repeat();
+        } else {
+            state.set(SearchState::default());
+            search.resume();
+        }
+        params
     });
+
+    let watched = Memo::new(move |_| state.with(|state| state.watched(&search.params.get())));
+    let freshness = follow_changes(watched, refresh, LIVE_INTERVAL_MS);
+    let is_following = Signal::derive(move || {
+        search.params.with(KeysUrl::is_live) && !state.with(|state| state.is_stopped)
+    });
+    let loaded = Signal::derive(move || state.with(|state| state.revision.unwrap_or_default()));
 
     let keys = Memo::new(move |_| state.with(|state| state.matches.clone()));
     let scope = move || {
@@ -188,6 +223,7 @@ pub(super) fn SearchResults() -> impl IntoView {
                 </span>
                 <span class="spacer"></span>
                 <span class="muted">{scope}</span>
+                <Show when=move || state.with(|state| state.revision.is_some())><LivePin is_following freshness loaded/></Show>
                 {move || button(search)}
                 <a href=close class="button">"Close search"</a>
             </footer>

@@ -3,6 +3,7 @@
 use kvorum_admin_api::KeyDetail;
 use kvorum_admin_api::format;
 use kvorum_ui_logic::keys_url::{DELIMITER, KeysUrl};
+use kvorum_ui_logic::pages::keys::selected_key::Reveal;
 use kvorum_ui_logic::text::bytes;
 use kvorum_ui_logic::text::value_format::{self, ValueFormat};
 use kvorum_ui_logic::text::value_text;
@@ -32,8 +33,9 @@ pub(super) fn ValueSection(view: KeyDetail) -> impl IntoView {
     });
 
     let is_revealed = view.is_revealed;
-    let hide = is_revealed
-        .then(|| view! { <button on:click=move |_| context.revealed.set(None)>"Hide"</button> });
+    let hide = is_revealed.then(
+        || view! { <button on:click=move |_| context.set_reveal(Reveal::Masked)>"Hide"</button> },
+    );
     let is_truncated = view.is_value_truncated;
     let copied = Signal::derive(move || match format.get() {
         _ if is_truncated => None,

@@ -1,13 +1,13 @@
 //! Diff between the displayed version of a key and another version.
 
 use kvorum_admin_api::changes::{Hunk, KeyDiff, ValuePreview};
-use kvorum_admin_api::{ErrorCode, KeyDetail, LeaseId, format};
+use kvorum_admin_api::{ErrorCode, format};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::keys_url::KeysUrl;
-use kvorum_ui_logic::text::bytes::{self, is_kubernetes_key};
+use kvorum_ui_logic::pages::keys::editor::version::Version;
+use kvorum_ui_logic::pages::keys::selected_key::Reveal;
 use kvorum_ui_logic::text::value_text;
 use leptos::prelude::*;
-use serde::{Deserialize, Serialize};
 
 use super::KeysContext;
 use crate::api;
@@ -16,35 +16,6 @@ use crate::components::{Diff, ErrorView, Skeleton};
 
 /// Key and revision of the displayed version, and whether the user has revealed it.
 type ValueRequest = ((Vec<u8>, Option<i64>), bool);
-
-/// Version of a key with its complete value. The default is a key that does not exist.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Version {
-    pub(super) value: Vec<u8>,
-    /// Decoded form of a Kubernetes object.
-    pub(super) yaml: Option<String>,
-    /// Modification revision; 0 if the key does not exist.
-    pub(super) revision: i64,
-    /// ID of the attached lease, or empty.
-    pub(super) lease: Option<LeaseId>,
-    /// Whether the key is masked, and this value was revealed.
-    pub(super) is_revealed: bool,
-}
-
-impl From<KeyDetail> for Version {
-    fn from(detail: KeyDetail) -> Self {
-        let value = detail.value.bytes();
-        let is_object =
-            bytes::readable(&value).is_none() || is_kubernetes_key(&detail.summary.key.bytes());
-        Self {
-            value,
-            yaml: detail.yaml.filter(|_| is_object),
-            revision: detail.summary.mod_revision,
-            lease: detail.summary.lease,
-            is_revealed: detail.is_revealed,
-        }
-    }
-}
 
 /// Fetches a version of a key. Returns `None` if its value is masked and `reveal` is not set.
 ///
@@ -60,8 +31,9 @@ pub(super) async fn version(
         Some(detail) if detail.is_value_truncated => Err(ApiError {
             code: Some(ErrorCode::TooLarge),
             message: format!(
-                "the value ({}) is too large for the console; use etcdctl",
-                format::bytes(detail.summary.value_bytes)
+                "the value ({}) is too large for the console, whose limit is {}; use etcdctl",
+                format::bytes(detail.summary.value_bytes),
+                format::bytes(detail.value.bytes().len() as u64)
             ),
             request_id: None,
         }),
@@ -71,7 +43,7 @@ pub(super) async fn version(
 
 /// Shows the diff against the revision in the URL, if any.
 #[component]
-pub(super) fn VersionDiff(params: Memo<ValueRequest>) -> impl IntoView {
+pub(super) fn VersionDiff(params: Memo<ValueRequest>, reload: RwSignal<u32>) -> impl IntoView {
     let context: KeysContext = expect_context();
     let compared = Memo::new(move |_| context.url.with(|url| url.compared));
     let close = move || {
@@ -93,7 +65,7 @@ pub(super) fn VersionDiff(params: Memo<ValueRequest>) -> impl IntoView {
                         <span class="spacer"></span>
                         <a href=close prop:replace=true data-noscroll="" class="button">"Close"</a>
                     </header>
-                    <DiffBody params revision/>
+                    <DiffBody params revision reload/>
                 </section>
             }
         })
@@ -102,21 +74,17 @@ pub(super) fn VersionDiff(params: Memo<ValueRequest>) -> impl IntoView {
 
 /// Diff from the version at `revision` to the requested one.
 #[component]
-pub(super) fn DiffBody(params: Memo<ValueRequest>, revision: i64) -> impl IntoView {
+pub(super) fn DiffBody(
+    params: Memo<ValueRequest>,
+    revision: i64,
+    reload: RwSignal<u32>,
+) -> impl IntoView {
     let context: KeysContext = expect_context();
-    let values = use_async_value(
-        params,
-        context.refresh,
-        move |((key, at), reveal)| async move {
-            let before = version(&key, Some(revision), reveal).await?;
-            Ok(before.zip(version(&key, at, reveal).await?))
-        },
-    );
-    let reveal = move |_| {
-        context
-            .revealed
-            .set(context.url.with_untracked(|url| url.key.clone()))
-    };
+    let values = use_async_value(params, reload, move |((key, at), reveal)| async move {
+        let before = version(&key, Some(revision), reveal).await?;
+        Ok(before.zip(version(&key, at, reveal).await?))
+    });
+    let reveal = move |_| context.set_reveal(Reveal::Revealed);
 
     move || {
         values.with(|values| match (&values.value, &values.failure) {

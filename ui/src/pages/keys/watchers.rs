@@ -7,6 +7,9 @@ use leptos::prelude::*;
 use crate::api;
 use crate::async_value::use_async_value;
 use crate::auth::use_auth;
+use crate::polling::poll_while_mounted;
+
+const REFRESH_MS: u32 = 5000;
 
 /// Renders nothing for a user who may not see the Watches page.
 #[component]
@@ -15,11 +18,11 @@ pub(super) fn WatchedBy(key: Vec<u8>) -> impl IntoView {
         return ().into_any();
     }
 
-    let found = use_async_value(
-        Memo::new(move |_| key.clone()),
-        RwSignal::new(0),
-        |key| async move { Ok(Watchers::of(&key, &api::get(endpoints::ListWatches).await?)) },
-    );
+    let refresh = RwSignal::new(0);
+    poll_while_mounted(refresh, REFRESH_MS);
+    let found = use_async_value(Memo::new(move |_| key.clone()), refresh, |key| async move {
+        Ok(Watchers::of(&key, &api::get(endpoints::ListWatches).await?))
+    });
     let row = |((client, range), count)| {
         let count = format::plural(count, "watcher", "watchers");
         view! { <li><span class="badge" data-level="neutral">{client}</span><code>{range}</code><span class="muted">{count}</span></li> }

@@ -23,12 +23,12 @@ const CHANGES_INTERVAL_MS: u64 = 4500;
 const EVENTS_SHOWN: usize = 5;
 const EVENTS_FETCHED: u16 = 100;
 
-/// The events are refreshed with the charts. The changes require read access to all keys.
+/// The events are refreshed with the charts. The changes are those of the keys that the user may read.
 #[component]
 pub(super) fn Activity() -> impl IntoView {
     let refresh = expect_context::<HistoryContext>().refresh;
     view! {
-        {use_auth().can_read_all().then(recent_changes)}
+        {use_auth().readable().has_any_under(b"").then(recent_changes)}
         {events(refresh)}
     }
 }

@@ -17,6 +17,13 @@ pub fn merge_status(known: Option<BulkChange>, latest: Option<BulkChange>) -> Op
     })
 }
 
+/// Returns `true` if the panel of this prefix shows the operation: its own, or one that is changing its keys now.
+pub fn belongs_to(change: &BulkChange, prefix: &[u8]) -> bool {
+    let changed = change.prefix.bytes();
+    let overlaps = changed.starts_with(prefix) || prefix.starts_with(&changed);
+    changed == prefix || overlaps && change.state == BulkChangeState::Running
+}
+
 /// Names the keys under a prefix, such as `keys under /app/`.
 pub fn describe_keys(prefix: &[u8]) -> String {
     match prefix {
@@ -117,6 +124,9 @@ mod tests {
         let text = "Deletion of keys under app/: 1,200 deleted, 3 skipped. \
                     Failed: the member restarted and progress is unknown.";
         assert_eq!(describe(&interrupted), text);
+
+        assert!(belongs_to(&change, b"") && !belongs_to(&change, b"other/"));
+        assert!(belongs_to(&interrupted, b"app/") && !belongs_to(&interrupted, b""));
 
         let compared = BulkChange {
             kind: BulkChangeKind::Compare,

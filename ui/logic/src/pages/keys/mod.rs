@@ -1,7 +1,12 @@
-//! Keys page: the state of its listing, and the logic of its panels.
+//! Keys page: its state, and the logic of its panels.
+//!
+//! Each view [follows](follow) the keys that it shows. The panels share the [selected key](selected_key).
 
 pub mod bulk;
 pub mod changes;
+pub mod deletion;
+pub mod editor;
+pub mod follow;
 pub mod jump_controls;
 pub mod listing;
 pub mod past_sources;
@@ -9,11 +14,34 @@ pub mod plan;
 pub mod prefix_panel;
 pub mod rows;
 pub mod search;
+pub mod selected_key;
 pub mod watchers;
 
 use kvorum_admin_api::KeyListing;
 
 use crate::async_value::AsyncValue;
+use crate::keys_url::KeysUrl;
+
+/// Side panel next to the listing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OpenPanel {
+    Key,
+    BackupKey,
+    Editor,
+    /// Bulk actions for all keys under the prefix.
+    Prefix,
+}
+
+impl OpenPanel {
+    pub fn of(url: &KeysUrl) -> Option<Self> {
+        match url.key {
+            _ if url.edit => Some(Self::Editor),
+            Some(_) if url.backup.is_some() => Some(Self::BackupKey),
+            Some(_) => Some(Self::Key),
+            None => url.bulk_actions.then_some(Self::Prefix),
+        }
+    }
+}
 
 /// Display state of the listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Texts of the preview of a plan.
 
 use kvorum_admin_api::plan::KeyPlan;
-use kvorum_admin_api::{BulkChange, format};
+use kvorum_admin_api::{BulkChange, ByteString, format};
 
 /// Summarizes a plan. `source` completes "differ from".
 pub fn describe(plan: &KeyPlan, source: &str) -> String {
@@ -16,6 +16,20 @@ pub fn describe(plan: &KeyPlan, source: &str) -> String {
         untouched if untouched.is_empty() => differing,
         untouched => format!("{differing} {untouched}."),
     }
+}
+
+/// Says what applying a plan without `excluded` leaves undone, although the user may expect it.
+pub fn describe_remainder(
+    plan: &KeyPlan,
+    excluded: &[ByteString],
+    is_rename: bool,
+) -> Option<String> {
+    if is_rename {
+        return plan.describe_unmoved(excluded);
+    }
+
+    let keys = format::plural(plan.leased, "key was", "keys were");
+    (plan.leased > 0).then(|| format!("{keys} left alone because of a lease."))
 }
 
 /// Counts what an operation has written, such as `2 overwritten, 1 deleted`.
@@ -33,4 +47,26 @@ pub fn describe_written(change: &BulkChange) -> String {
     counts
         .reduce(|all, count| format!("{all}, {count}"))
         .unwrap_or_else(|| "nothing written".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rename_counts_the_keys_that_it_leaves_behind() {
+        let mut plan = KeyPlan {
+            create: 3,
+            ..KeyPlan::default()
+        };
+        assert_eq!(describe_remainder(&plan, &[], true), None);
+
+        (plan.leased, plan.keep) = (1, 2);
+        assert_eq!(
+            describe_remainder(&plan, &[], true).as_deref(),
+            Some(
+                "3 keys keep their old name: 1 because of a lease, 2 because the new name exists."
+            )
+        );
+    }
 }

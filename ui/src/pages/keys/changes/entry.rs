@@ -51,10 +51,14 @@ fn content(url: Memo<ChangesUrl>, detail: &ChangeDetail) -> AnyView {
     let unlisted = entry.key_count() - diffs.len() as u64;
 
     let obstacle = detail.undo_obstacle();
-    let can_roll_back = use_auth().can_write_any() && obstacle.is_none();
+    // A rollback reads its whole folder, and the user may have access only to that of the entry.
+    let folder = [prefix, entry.folder.bytes()]
+        .into_iter()
+        .find(|folder| use_auth().can_change_folder(folder));
+    let can_roll_back = folder.is_some() && obstacle.is_none();
     let note = obstacle.or_else(|| detail.describe_outside());
     let rollback = Rollback {
-        key: prefix,
+        key: folder.unwrap_or_default(),
         is_prefix: true,
         past: Past::History(entry.first_revision - 1),
         entry: Some(entry.clone()),

@@ -13,11 +13,13 @@ use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::async_value::AsyncValue;
 use kvorum_ui_logic::changes_url::ChangesUrl;
 use kvorum_ui_logic::components::dialogs::confirm::form::{Form, FormOutcome, FormValues};
+use kvorum_ui_logic::pages::keys::follow::Freshness;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
+use super::access::{NotReadable, PartialNotice};
 use super::follow::{Watched, follow_changes};
 use super::past::{fetch_past_sources, locate, parse_point, point_fields};
 use super::plan::{PlanDialog, Rollback};
@@ -32,7 +34,7 @@ use crate::query::use_query;
 use crate::{api, time_zone};
 use entry::EntryPanel;
 use list::Entries;
-use toolbar::{ReadableFolders, Toolbar};
+use toolbar::Toolbar;
 
 /// Shortest time between two updates of the list.
 const LIVE_INTERVAL_MS: u64 = 1500;
@@ -53,6 +55,7 @@ struct Pages {
     /// All entries for the current filter; `None` until they are loaded.
     list: Memo<Option<ChangeList>>,
     reload: RwSignal<u32>,
+    freshness: Memo<Freshness>,
     failure: RwSignal<Option<ApiError>>,
 }
 
@@ -88,7 +91,6 @@ impl Pages {
                 revision: list.with(|list| list.as_ref().map(|list| list.revision)),
             })
         });
-        follow_changes(watched, reload, LIVE_INTERVAL_MS);
 
         Self {
             filter,
@@ -96,6 +98,7 @@ impl Pages {
             extended,
             list,
             reload,
+            freshness: follow_changes(watched, reload, LIVE_INTERVAL_MS),
             failure: RwSignal::new(None),
         }
     }
@@ -144,7 +147,7 @@ pub(crate) fn ChangesPage() -> impl IntoView {
     let is_empty = move || list.with(|list| list.entries.is_empty());
     let entries = move || {
         match state.get() {
-        (false, ..) => view! { <ReadableFolders url/> }.into_any(),
+        (false, ..) => view! { <NotReadable all="/keys/changes"/> }.into_any(),
         (_, true, _) => view! {
             <div class="card entries">
                 <div>
@@ -167,7 +170,8 @@ pub(crate) fn ChangesPage() -> impl IntoView {
     view! {
         <div class="page changes" class:selected=move || url.with(|url| url.entry.is_some())>
             <PageHeader/>
-            <Toolbar url list is_paused resume=refresh/>
+            <Toolbar url list is_paused resume=refresh freshness=pages.freshness/>
+            <PartialNotice prefix=Signal::derive(move || url.get().prefix)/>
             <FormError failure=pages.failure/>
             <div class="columns">
                 <section class="browser" aria-label="Changes">{entries}</section>
@@ -329,7 +333,7 @@ fn Footer(url: Memo<ChangesUrl>, list: Memo<ChangeList>) -> impl IntoView {
     view! {
         <footer>
             <span class="muted">{history}{backups}</span>
-            <Show when=move || url.with(|url| auth.can_write(&url.prefix))>
+            <Show when=move || url.with(|url| auth.can_change_folder(&url.prefix))>
                 <button class="text-button" on:click=choose>"Roll back to a time…"</button>
             </Show>
         </footer>

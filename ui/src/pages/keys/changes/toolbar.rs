@@ -2,17 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use kvorum_admin_api::ByteString;
 use kvorum_admin_api::changes::ChangeList;
 use kvorum_ui_logic::changes_url::ChangesUrl;
-use kvorum_ui_logic::text::bytes;
+use kvorum_ui_logic::pages::keys::follow::Freshness;
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
-use crate::auth::use_auth;
 use crate::components::Breadcrumbs;
+use crate::pages::keys::follow::LivePin;
 use crate::pages::keys::toolbar::breadcrumbs;
 use crate::shortcuts::SEARCH_ID;
 
@@ -23,6 +22,7 @@ pub(super) fn Toolbar(
     list: Memo<ChangeList>,
     is_paused: Signal<bool>,
     resume: RwSignal<u32>,
+    freshness: Memo<Freshness>,
 ) -> impl IntoView {
     let navigate = StoredValue::new_local(use_navigate());
     let go = move |to: ChangesUrl| {
@@ -79,11 +79,12 @@ pub(super) fn Toolbar(
         });
     };
 
+    let loaded = Signal::derive(move || list.with(|list| list.revision));
     let status = move || {
         if is_paused.get() {
             view! { <button on:click=move |_| resume.update(|count| *count += 1)>"Resume live updates"</button> }.into_any()
         } else {
-            view! { <span class="pin small" data-level="good"><i class="dot"></i>"Live"</span> }
+            view! { <Show when=move || loaded.get() != 0><LivePin is_following=Signal::stored(true) freshness loaded/></Show> }
                 .into_any()
         }
     };
@@ -104,32 +105,4 @@ pub(super) fn Toolbar(
         </div>
     }
     .into_any()
-}
-
-/// Shown instead of a forbidden prefix.
-#[component]
-pub(super) fn ReadableFolders(url: Memo<ChangesUrl>) -> impl IntoView {
-    let readable = use_auth().readable();
-    if let [only] = &readable[..]
-        && url.with_untracked(|url| url.prefix.is_empty())
-    {
-        let (navigate, to) = (use_navigate(), ChangesUrl::under(&only.bytes()).href());
-        let options = NavigateOptions {
-            replace: true,
-            ..NavigateOptions::default()
-        };
-        request_animation_frame(move || navigate(&to, options));
-    }
-
-    let link = |prefix: &ByteString| {
-        let prefix = prefix.bytes();
-        view! { <li><a href=ChangesUrl::under(&prefix).href()><code>{bytes::escaped(&prefix)}</code></a></li> }
-    };
-    let text = if readable.is_empty() {
-        "Ask an administrator for a role with read access."
-    } else {
-        "You have read access to these prefixes:"
-    };
-    view! { <div class="notice"><h2>"Choose a folder"</h2><p>{text}</p><ul>{readable.iter().map(link).collect_view()}</ul></div> }
-        .into_any()
 }

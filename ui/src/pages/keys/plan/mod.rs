@@ -11,7 +11,7 @@ use kvorum_ui_logic::components::dialogs::confirm::form::{
 };
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::keys_url::{DELIMITER, KeysUrl};
-use kvorum_ui_logic::pages::keys::plan::{describe, describe_written};
+use kvorum_ui_logic::pages::keys::plan::{describe, describe_remainder, describe_written};
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -31,7 +31,8 @@ enum Phase {
     Preview(Box<KeyPlan>, Prepared),
     /// This many keys are being written.
     Writing(u64),
-    Ended(Box<BulkChange>),
+    /// With what the plan has left undone.
+    Ended(Box<BulkChange>, Option<String>),
     Failed(ApiError),
 }
 
@@ -143,11 +144,23 @@ impl PlanDialog {
         self.progress.set(None);
 
         let is_import = matches!(prepared, Prepared::File(..));
+        let is_rename = self.job.with_untracked(|job| {
+            matches!(
+                job,
+                Some(Job::Copy {
+                    is_rename: true,
+                    ..
+                })
+            )
+        });
+        // The result of an import names the leased keys itself.
+        let remainder = describe_remainder(&plan, &excluded, is_rename).filter(|_| !is_import);
+
         self.run(Phase::Writing(plan.select(&excluded).keys), async move {
             let started = prepared.apply(plan.expected_revision, excluded).await;
             let ended = async { self.follow(started?).await }.await;
             let _ = self.refresh.try_update(|count| *count += 1);
-            Ok(Phase::Ended(Box::new(ended?)))
+            Ok(Phase::Ended(Box::new(ended?), remainder))
         });
         if is_import {
             spawn_local(self.follow_import());
@@ -195,7 +208,7 @@ impl PlanDialog {
                 }
                 Phase::Preview(plan, _) => self.preview(&job, *plan),
                 Phase::Writing(total) => self.writing(total),
-                Phase::Ended(change) => self.ended(&job, &change),
+                Phase::Ended(change, remainder) => self.ended(&job, &change, remainder),
                 Phase::Failed(failure) => self.failed(&failure.message, &[]),
             }))
         };
@@ -294,7 +307,7 @@ impl PlanDialog {
         .into_any()
     }
 
-    fn ended(self, job: &Job, change: &BulkChange) -> AnyView {
+    fn ended(self, job: &Job, change: &BulkChange, remainder: Option<String>) -> AnyView {
         let written = describe_written(change);
         match change.state {
             BulkChangeState::Done => {}
@@ -328,8 +341,19 @@ impl PlanDialog {
             view! { <a class="button primary" href=url.href() on:click=move |_| self.is_open.set(false)>"Open"</a> }
         });
 
+        let (class, text) = match (remainder, job) {
+            (
+                Some(rest),
+                Job::Copy {
+                    is_rename: true, ..
+                },
+            ) => ("callout", format!("Partly renamed: {written}. {rest}")),
+            (Some(rest), _) => ("form-success", format!("Done: {written}. {rest}")),
+            (None, _) => ("form-success", format!("Done: {written}.")),
+        };
+
         view! {
-            <p class="form-success" role="status">{format!("Done: {written}.")}</p>
+            <p class=class role="status">{text}</p>
             {skipped}
             <footer class="form-buttons">{self.close_button("Close")}{link}</footer>
         }
