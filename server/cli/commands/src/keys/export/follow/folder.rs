@@ -20,6 +20,7 @@ use std::os::unix::fs::{
 };
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -33,8 +34,10 @@ const MARKER: &str = ".kvorum-export";
 const EXEC_DUE: &str = "exec-due";
 /// Minimum time for which a replaced version stays, for the readers that have it open.
 const RETENTION: Duration = Duration::from_secs(10);
-/// Number of new files above which one sync of the whole file system is faster than a sync of each.
-const SINGLE_SYNCS_MAX: usize = 32;
+/// Number of concurrent syncs. Each waits for the disk, which serves several with one flush.
+const SYNC_THREADS: usize = 16;
+/// Number of files and directories above which one sync of the whole file system is faster than a sync of each.
+const SINGLE_SYNCS_MAX: usize = 512;
 const SET_GROUP_ID: u32 = 0o2000;
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 
@@ -222,27 +225,25 @@ impl Folder {
         let below = |name: &[u8]| root.join(OsStr::from_bytes(name));
 
         // In sorted order, a directory precedes those in it.
-        let mut dir_paths = vec![root.clone()];
-        dir_paths.extend(dirs.iter().map(|dir| below(dir)));
-        for dir in &dir_paths {
+        let mut unsynced = vec![root.clone()];
+        unsynced.extend(dirs.iter().map(|dir| below(dir)));
+        for dir in &unsynced {
             DirBuilder::new().mode(0o700).create(dir)?;
             fs::set_permissions(dir, Permissions::from_mode(self.dir_mode))?;
         }
 
-        let mut new_paths = vec![root.join(MARKER)];
-        self.create_file(&new_paths[0])?;
+        self.create_file(&root.join(MARKER))?;
+        unsynced.push(root.join(MARKER));
         for (name, new) in files {
             let source = new.map(Temporary::path).or_else(|| current.path(name));
             fs::hard_link(source.ok_or(ErrorKind::NotFound)?, below(name))?;
-            new_paths.extend(new.map(Temporary::path));
+            unsynced.extend(new.map(Temporary::path));
         }
 
-        if new_paths.len() > SINGLE_SYNCS_MAX {
+        if unsynced.len() > SINGLE_SYNCS_MAX {
             rustix::fs::syncfs(&self.work.0)?;
         } else {
-            for path in new_paths.iter().chain(&dir_paths) {
-                File::open(path)?.sync_all()?;
-            }
+            sync_each(&unsynced)?;
         }
         Ok(version)
     }
@@ -351,6 +352,25 @@ fn lock_work_dir(parent: &Dir, name: &OsStr) -> Result<Dir> {
         }
     }
     Ok(work)
+}
+
+/// Syncs files and directories, of which there must be at least one.
+fn sync_each(paths: &[PathBuf]) -> io::Result<()> {
+    let sync = |share: &[PathBuf]| {
+        share
+            .iter()
+            .try_for_each(|path| File::open(path)?.sync_all())
+    };
+
+    thread::scope(|scope| {
+        let mut threads = Vec::new();
+        for share in paths.chunks(paths.len().div_ceil(SYNC_THREADS)) {
+            threads.push(thread::Builder::new().spawn_scoped(scope, move || sync(share))?);
+        }
+        threads
+            .into_iter()
+            .try_for_each(|thread| thread.join().expect("a sync does not panic"))
+    })
 }
 
 fn list(dir: &Path, prefix: &[u8], files: &mut BTreeMap<Vec<u8>, Stamp>) -> io::Result<()> {
