@@ -27,8 +27,8 @@ pub(crate) fn configure(limit_bytes: u64) {
 
 /// Returns unused memory to the system. Never completes.
 ///
-/// mimalloc purges only in the course of later allocations, so an idle member would otherwise keep its peak.
-pub(crate) async fn release_unused_memory() {
+/// mimalloc purges only in the course of later allocations, so an idle process would otherwise keep its peak.
+pub async fn release_unused_memory() {
     loop {
         tokio::time::sleep(RELEASE_INTERVAL).await;
         mimalloc::collect(true);

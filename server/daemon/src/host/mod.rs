@@ -2,7 +2,7 @@
 //!
 //! Start reading at [`process`].
 
-pub(crate) mod allocator;
+pub mod allocator;
 pub mod file_owner;
 pub(crate) mod memory_limits;
 pub mod network;

@@ -21,6 +21,7 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use kvorum_admin_api::display::escaped;
 use kvorum_ctl::{Credentials, Endpoint, Failure, FeedUpdate, Signals, follow_prefix};
+use kvorum_daemon::host::allocator::release_unused_memory;
 use sd_notify::NotifyState;
 use tokio::time::{Instant, sleep_until};
 
@@ -83,6 +84,8 @@ impl FollowArgs {
 
         crate::block_on(async {
             let mut signals = Signals::listen().context("failed to register a signal handler")?;
+            tokio::spawn(release_unused_memory());
+
             tokio::select! {
                 () = signals.next() => Ok(()),
                 error = exporter.run() => Err(error),
