@@ -306,6 +306,32 @@ fn following_resumes_after_a_compaction_and_on_a_new_cluster() {
 }
 
 #[test]
+fn revoked_exporter_gets_no_changes_until_its_certificate_is_replaced() {
+    let dir = TestDir::new("exporter-revoked");
+    let member = Member::with_ca(&dir, "a").started();
+    member.wait_for_ca();
+    let access = ["--prefix=/f/", "--read-only"];
+    let tls = dir.path().join("tls");
+    let application = member.issue(&tls, "web", &access);
+    member.run_ok(&["put", "/f/a", "1"]);
+
+    let mut command = Host::LOCAL.kvorum(&FOLLOW);
+    command.args(["--endpoints", &member.url()]);
+    command.args(application.flags()).current_dir(dir.path());
+    let exporter = Process::spawn(command, "exporter");
+    wait_for("a=1", || exported(&dir));
+
+    member.run_ok(&["app", "remove", "web"]);
+    member.run_ok(&["put", "/f/a", "2"]);
+    wait_log(&exporter, "failed to read the keys");
+    assert_eq!(exported(&dir), "a=1");
+
+    fs::remove_dir_all(&tls).expect("removes");
+    member.issue(&tls, "web", &access);
+    wait_for("a=2", || exported(&dir));
+}
+
+#[test]
 fn files_survive_a_full_disk() {
     if !can_unshare_or_skip("mount namespaces", "-rm") {
         return;
