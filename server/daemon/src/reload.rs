@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use kvorum_admin::DeclaredApplication;
+use kvorum_admin::{DeclaredApplication, DeclaredUser};
 use kvorum_admin_api::SettingReport;
 use kvorum_member::SettingsHandle;
 use kvorum_peer::PeerTls;
@@ -38,6 +38,7 @@ pub(crate) struct LiveSettings<'a> {
     console: Option<ReloadableTls>,
     reports: watch::Sender<Arc<[SettingReport]>>,
     applications: watch::Sender<Vec<DeclaredApplication>>,
+    users: watch::Sender<Vec<DeclaredUser>>,
     /// TLS configuration of the peer port, if it uses the cluster CA.
     peers: Option<PeerTls>,
     /// Certificate files as last seen.
@@ -62,6 +63,7 @@ impl<'a> LiveSettings<'a> {
             clients: files.map(|files| ReloadableTls::new(files.clone())),
             console: None,
             applications: watch::Sender::new(settings.applications.clone()),
+            users: watch::Sender::new(settings.users.clone()),
             peers: issued.map(|manager| manager.listeners.peer.clone()),
             reports: watch::Sender::new(settings.effective().into()),
             files: certificate_files(settings),
@@ -92,6 +94,11 @@ impl<'a> LiveSettings<'a> {
     /// Subscribes to the declared applications.
     pub(crate) fn applications(&self) -> watch::Receiver<Vec<DeclaredApplication>> {
         self.applications.subscribe()
+    }
+
+    /// Subscribes to the declared users.
+    pub(crate) fn users(&self) -> watch::Receiver<Vec<DeclaredUser>> {
+        self.users.subscribe()
     }
 
     /// Subscribes to the effective settings.
@@ -206,6 +213,7 @@ impl<'a> LiveSettings<'a> {
             peers.set_formation(new.formation.clone());
         }
         self.applications.send_replace(new.applications.clone());
+        self.users.send_replace(new.users.clone());
 
         self.problems.clone_from(&new.disabled);
         self.current.apply_reloaded(&new);

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_admin::{Executable, HealthResults, Notifications, ProcessInfo};
-use kvorum_admin_api::endpoints::KEY_COMMAND_ROUTES;
+use kvorum_admin_api::endpoints::{CreateSetupLink, KEY_COMMAND_ROUTES};
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
+use kvorum_admin_api::{Endpoint as _, OBSERVER_ROUTES};
 use kvorum_admin_http::Login;
 use kvorum_backup::{BackupService, Backups};
 use kvorum_core::MemberId;
@@ -83,6 +84,8 @@ pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExi
         router: Arc::default(),
         accounts: Arc::default(),
         user_paths: KEY_COMMAND_ROUTES.map(|route| route.path).into(),
+        observer_paths: OBSERVER_ROUTES.map(|route| route.path).into(),
+        declared_user_paths: vec![CreateSetupLink::ROUTE.path],
         runtime: runtime.handle().clone(),
     };
     let options = server_options(&settings, certificates.as_ref(), &admin_api)?;
@@ -119,6 +122,7 @@ pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExi
         let program = ProcessInfo {
             settings: live.reports(),
             applications: live.applications(),
+            users: live.users(),
             health: health.clone(),
             login_url: console_url.clone().filter(|_| has_login),
             console_url,

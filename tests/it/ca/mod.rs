@@ -7,6 +7,7 @@ mod clock_skew;
 mod console;
 mod crl;
 mod declared_site;
+mod declared_users;
 mod deleted_users;
 mod enable_tls;
 mod ended_access;

@@ -2,9 +2,9 @@
 
 use kvorum_admin::health::forced_recovery;
 use kvorum_admin::{Actor, Admin, settings, status};
-use kvorum_admin_api::health::{CheckName, DismissAdviceRequest, HealthCheck, hide_root_checks};
+use kvorum_admin_api::health::{CheckName, DismissAdviceRequest, HealthCheck, summarize};
 use kvorum_admin_api::settings::SettingChanges;
-use kvorum_admin_api::{Empty, Overview, StatusReport};
+use kvorum_admin_api::{Audience, Empty, Overview, StatusReport};
 use kvorum_member::{AdminError, MemberHandle};
 use kvorum_settings::DISMISSED_ADVICE;
 
@@ -22,10 +22,15 @@ pub(crate) async fn list(
 }
 
 pub(crate) async fn status(
-    Call { console, .. }: Call,
+    Call {
+        console, caller, ..
+    }: Call,
     _: Empty,
 ) -> Result<StatusReport, AdminError> {
-    Ok(status::report(&console.admin).await)
+    let mut report = status::report(&console.admin).await;
+    audience(&console.member, &caller).restrict(&mut report.overview);
+    report.health = summarize(&report.overview);
+    Ok(report)
 }
 
 /// Adds a check to the `dismissed-advice` setting, or removes it. A recovery is dismissed only this once.
@@ -63,20 +68,18 @@ pub(crate) async fn dismiss(
 /// Returns the overview with the checks that `caller` may see.
 pub(crate) fn visible_overview(console: &ConsoleState, caller: &ConsoleCaller) -> Overview {
     let mut overview = console.admin.overview();
-    if !sees_all_checks(&console.member, caller) {
-        hide_root_checks(&mut overview);
-    }
-
+    audience(&console.member, caller).restrict(&mut overview);
     overview
 }
 
-/// Returns `true` if `caller` has the root role now, or neither the console nor the store requires a login.
-pub(crate) fn sees_all_checks(member: &MemberHandle, caller: &ConsoleCaller) -> bool {
+/// Returns what `caller` may see with the roles that it has now.
+pub(crate) fn audience(member: &MemberHandle, caller: &ConsoleCaller) -> Audience {
     let users = member.auth().store();
-    match caller {
-        ConsoleCaller::Administrator(..) => true,
-        ConsoleCaller::SignedIn(_) => caller.user().is_some_and(|user| users.is_root(user)),
-        ConsoleCaller::AuthDisabled => !users.is_enabled(),
-        ConsoleCaller::Anonymous | ConsoleCaller::Idle(_) | ConsoleCaller::Client(_) => false,
+    match (caller, caller.user()) {
+        (ConsoleCaller::Administrator(..), _) => Audience::Administrator,
+        (ConsoleCaller::AuthDisabled, _) if !users.is_enabled() => Audience::Administrator,
+        (_, Some(user)) if users.is_root(user) => Audience::Administrator,
+        (_, Some(user)) if users.is_observer(user) => Audience::Observer,
+        _ => Audience::Other,
     }
 }

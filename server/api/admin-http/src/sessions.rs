@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderValue, header};
-use kvorum_admin::{Actor, Admin, setup_links};
+use kvorum_admin::setup_links;
 use kvorum_admin_api::queries::SessionQuery;
 use kvorum_admin_api::{
     ByteString, ChangePasswordRequest, CreateSetupLinkRequest, Empty, ErrorCode, KeyRange,
@@ -44,7 +44,8 @@ fn state(gate: &Gate, caller: &ConsoleCaller, peer: &ConnectionInfo) -> SessionS
         | ConsoleCaller::Client(_) => SessionState::LoginDisabled,
         ConsoleCaller::Anonymous | ConsoleCaller::Idle(_) => SessionState::SignedOut {
             is_idle: matches!(caller, ConsoleCaller::Idle(_)),
-            first_run: users.users().all(|user| user.password.is_empty()),
+            first_run: users.users().all(|user| user.password.is_empty())
+                && gate.member.ca_state().declared_users().next().is_none(),
             certificate: peer.admin.as_ref().map(|admin| admin.user.clone()),
         },
         ConsoleCaller::SignedIn(user) => {
@@ -53,6 +54,7 @@ fn state(gate: &Gate, caller: &ConsoleCaller, peer: &ConnectionInfo) -> SessionS
             SessionState::SignedIn {
                 user: user.session.user.clone(),
                 is_root: user.is_root,
+                is_observer: caller.is_observer(),
                 has_password: known.is_some_and(|user| !user.password.is_empty()),
                 readable: if user.is_root {
                     Vec::new()
@@ -211,10 +213,31 @@ pub(crate) async fn change_password(
     session_response(&gate, session, &peer)
 }
 
+/// Creates a link for the caller's own declared key or, for an administrator, one that sets a password.
 pub(crate) async fn create_setup_link(
-    admin: Admin,
-    actor: Actor,
+    Call {
+        console,
+        caller,
+        peer,
+        ..
+    }: Call,
     request: CreateSetupLinkRequest,
 ) -> Result<SetupLink, AdminError> {
-    setup_links::create(&admin, &actor, request).await
+    let own_key = peer.key.as_deref().filter(|key| {
+        let is_for_holder = request.user.as_ref().is_none_or(|user| *user == key.user);
+        key.is_declared && caller.user() == Some(&key.user) && is_for_holder
+    });
+
+    match own_key {
+        Some(key) if !request.end_sessions => {
+            setup_links::create_for_key(&console.admin, key).await
+        }
+        _ if caller.is_root() => {
+            setup_links::create(&console.admin, &caller.actor(&peer)?, request).await
+        }
+        _ => Err(AdminError::new(
+            ErrorCode::Forbidden,
+            "only administrators may create a link for another user",
+        )),
+    }
 }

@@ -76,6 +76,10 @@ pub struct AdminApi {
     pub router: Arc<SetOnce<Router>>,
     /// Paths that also admit other users. Their requests have a [`kvorum_member::VerifiedUser`] instead.
     pub user_paths: Vec<&'static str>,
+    /// Like `user_paths`, for observers.
+    pub observer_paths: Vec<&'static str>,
+    /// Like `user_paths`, for declared users.
+    pub declared_user_paths: Vec<&'static str>,
     /// Runtime on which the router runs.
     pub runtime: Handle,
     /// Takes part in the calls of etcd's Auth service, which wait until it is set.

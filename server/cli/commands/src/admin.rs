@@ -1,4 +1,4 @@
-//! `kvorum admin`: administrator certificates, and access to the console.
+//! `kvorum admin`: administrator certificates, the keys of declared users, and access to the console.
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -6,7 +6,7 @@ use kvorum_admin_api::{CreateSetupLinkRequest, JoinTokenRole, SetupLink, endpoin
 use kvorum_types::Timestamp;
 
 use crate::client::{AdminClient, ClientError, EndpointArgs, rename_user_flag};
-use crate::credentials::{Holder, IssueArgs, RENEW_HELP, RenewArgs};
+use crate::credentials::{Holder, IssueArgs, KeygenArgs, RENEW_HELP, RenewArgs};
 use crate::output::report::JsonFlag;
 
 #[derive(Debug, Subcommand)]
@@ -16,10 +16,12 @@ pub(crate) enum AdminCommand {
     /// Renew the administrator certificates in a directory
     #[command(after_help = RENEW_HELP)]
     Renew(RenewArgs),
+    /// Generate a key on this host that works at every site, and print its section for kvorum.toml
+    Keygen(KeygenArgs),
     /// Print a single-use console login link, valid for 15 minutes
     #[command(mut_arg("login", rename_user_flag))]
     LoginLink {
-        /// User whose password the link resets [default: root]
+        /// User whose password the link resets [default: root; with a declared key, the link signs in its own user]
         #[arg(long, value_name = "NAME")]
         user: Option<String>,
         #[command(flatten)]
@@ -41,6 +43,7 @@ impl AdminCommand {
         let (cluster, json, user, end_sessions) = match self {
             Self::Add(args) => return args.run(&Administrator),
             Self::Renew(args) => return args.run(),
+            Self::Keygen(args) => return args.run(),
             Self::LoginLink {
                 user,
                 json,

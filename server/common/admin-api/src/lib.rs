@@ -35,6 +35,7 @@ mod maintenance;
 mod member_report;
 pub mod members;
 pub mod notifications;
+mod observer;
 mod overview;
 pub mod queries;
 mod secret;
@@ -90,6 +91,7 @@ pub use login::{
 pub use maintenance::{Alarm, CompactRequest, CompactionPlan, HistoryRetention};
 pub use member_report::{MemberReport, MemberResponse};
 pub use members::{ChangeMemberRequest, MemberAction, MemberProcess};
+pub use observer::{Audience, DECLARED_ROLE_PREFIX, OBSERVER_ROLE, OBSERVER_ROUTES};
 pub use overview::{
     ClusterActivity, FeatureLevelStatus, MemberIdentity, MemberRole, MemberStatus, MetricsSample,
     Overview, QuotaDisk, QuotaSource, RaftStatus, StoreStatus,

@@ -9,7 +9,7 @@ use crate::{ByteString, KeyRange, Secret};
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CreateSetupLinkRequest {
-    /// User whose password the link sets. The default is `root`.
+    /// User whose password the link sets. The default is `root` or, for a declared user, that user, whose link sets none.
     #[serde(default)]
     pub user: Option<String>,
     /// Ends all console sessions first.
@@ -50,6 +50,9 @@ pub enum SessionState {
         user: String,
         /// True if the user has the root role.
         is_root: bool,
+        /// True if the user has the observer role.
+        #[serde(default)]
+        is_observer: bool,
         /// False if the user signs in by client certificate only.
         has_password: bool,
         /// Prefixes and keys that the user may read; an empty prefix means all keys. Empty for the root role.
@@ -92,6 +95,9 @@ pub struct SetupLinkCheckResponse {
     pub first_run: bool,
     /// User whose password the link sets.
     pub user: String,
+    /// True if the link signs in a declared user, who has no password.
+    #[serde(default)]
+    pub is_declared: bool,
     /// Expiry time, in Unix milliseconds.
     pub expires_unix_ms: i64,
 }
@@ -103,7 +109,8 @@ pub struct SetupLinkCheckResponse {
 pub struct SetupRequest {
     /// Code of the setup link: its part after `#`.
     pub code: Secret,
-    /// New password.
+    /// New password. Omitted for a declared user.
+    #[serde(default)]
     pub password: Secret,
 }
 

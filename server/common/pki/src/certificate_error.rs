@@ -6,7 +6,7 @@ use kvorum_types::Timestamp;
 use rustls::CertificateError as RustlsError;
 use rustls_pki_types::UnixTime;
 
-use crate::{Serial, TrustDomain};
+use crate::{PublicKeyDigest, Serial, TrustDomain};
 
 /// Reasons why a certificate is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -48,6 +48,12 @@ pub enum CertificateError {
          a new one with `kvorum app add NAME`"
     )]
     AccessEnded,
+    /// The certificate is self-signed, and its key is not that of a declared user with access.
+    #[error(
+        "no [users] section gives access to the key {0}: add one to the configuration file and reload the service; if it \
+         has one, see `kvorum status`"
+    )]
+    NotDeclared(PublicKeyDigest),
     /// The key is on record, and the certificate names another holder.
     #[error("the certificate names another user or type than the cluster has recorded for its key")]
     WrongHolder,

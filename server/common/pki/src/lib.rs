@@ -25,6 +25,7 @@ mod ca;
 mod certificate_error;
 mod chain;
 mod crypto_provider;
+mod declared_key;
 mod der;
 mod error;
 mod identity;
@@ -44,6 +45,7 @@ pub use chain::{
     spki_sha256,
 };
 pub use crypto_provider::provider;
+pub use declared_key::{PublicKeyDigest, declared_certificate};
 pub use error::PkiError;
 pub use identity::{CertificateIdentity, IdentityKind, check_subject_name, parse_identity};
 pub use join_token::{JoinToken, JoinTokenParseError, RootPin};

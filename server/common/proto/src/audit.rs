@@ -53,6 +53,7 @@ operations! {
     UserAdded "user added",
     UserDeleted "user deleted",
     UserPasswordChanged "user password changed",
+    UserAccessChanged "user access changed",
     RoleAdded "role added",
     RoleDeleted "role deleted",
     RoleGranted "role granted",
@@ -161,7 +162,7 @@ impl AuditEvent {
         match AuditOperation::from_name(&self.operation) {
             Some(Op::PasswordChanged | Op::SetupLinkUsed) => self.actor == name || has_word(&self.detail, name),
             Some(
-                Op::UserAdded | Op::UserDeleted | Op::UserPasswordChanged | Op::RoleAdded | Op::RoleDeleted | Op::RoleGranted | Op::RoleRevoked | Op::PermissionGranted | Op::PermissionRevoked | Op::ApplicationAccessChanged | Op::ApplicationCreated | Op::ApplicationCredentialsReissued | Op::ApplicationDeleted | Op::SetupLinkCreated,
+                Op::UserAdded | Op::UserDeleted | Op::UserPasswordChanged | Op::UserAccessChanged | Op::RoleAdded | Op::RoleDeleted | Op::RoleGranted | Op::RoleRevoked | Op::PermissionGranted | Op::PermissionRevoked | Op::ApplicationAccessChanged | Op::ApplicationCreated | Op::ApplicationCredentialsReissued | Op::ApplicationDeleted | Op::SetupLinkCreated,
             )
             // An operation of a later version may be about accounts too.
             | None => has_word(&self.detail, name),

@@ -1,14 +1,16 @@
-//! The tables `[applications.NAME]` and `[notifications.NAME]` of the configuration file.
+//! The tables `[applications.NAME]`, `[users.NAME]` and `[notifications.NAME]` of the configuration file.
 
 use std::path::{Path, PathBuf};
 
-use kvorum_admin::{DeclaredApplication, KeyGroup};
+use kvorum_admin::declared_users::{self, UserAccess};
+use kvorum_admin::{DeclaredApplication, DeclaredUser, KeyGroup};
 use kvorum_admin_api::Secret;
 use kvorum_admin_api::applications::{GrantAccessRequest, KeyScope, Prefixes};
 use kvorum_admin_api::notifications::{
     ChannelKind, EmailSettings, SaveChannelRequest, SmtpSecurity,
 };
 use kvorum_notify::Channels;
+use kvorum_pki::PublicKeyDigest;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde::de::value::MapDeserializer;
@@ -17,7 +19,9 @@ use toml::de::DeTable;
 use super::error::{ConfigError, InvalidValue};
 use super::formation::read_secret;
 use super::parser::ConfigParser;
-use super::sources::{APPLICATIONS, ConfigSource, NOTIFICATIONS, RawValue, json_of, line_of};
+use super::sources::{
+    APPLICATIONS, ConfigSource, NOTIFICATIONS, RawValue, USERS, json_of, line_of,
+};
 use crate::host::file_owner::group_id;
 
 #[derive(Deserialize)]
@@ -30,6 +34,40 @@ struct ApplicationTable {
     read_only: bool,
     certificate_dir: Option<String>,
     group: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+struct UserTable {
+    public_key: PublicKeyField,
+    access: Option<AccessField>,
+    prefix: Option<Prefixes>,
+    #[serde(default)]
+    all_keys: bool,
+    #[serde(default)]
+    read_only: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(try_from = "String")]
+struct PublicKeyField(PublicKeyDigest);
+
+impl TryFrom<String> for PublicKeyField {
+    type Error = &'static str;
+
+    /// The error does not quote the text, which may be the private key.
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        PublicKeyDigest::parse(&text).map(Self).ok_or(
+            "invalid public-key: expected sha256: and 64 hexadecimal digits, as `kvorum admin keygen` prints them",
+        )
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum AccessField {
+    Administrator,
+    Observer,
 }
 
 #[derive(Deserialize)]
@@ -92,6 +130,46 @@ pub(super) fn applications(
         },
     );
     applications
+}
+
+/// Returns the valid users.
+pub(super) fn users(
+    parser: &mut ConfigParser,
+    applications: &[DeclaredApplication],
+) -> Vec<DeclaredUser> {
+    let mut users: Vec<DeclaredUser> = Vec::new();
+    for_each_table(parser, USERS, |name, source, table: UserTable| {
+        let is_read_only = table.read_only;
+        let access = match (table.access, table.prefix, table.all_keys) {
+            (Some(_), ..) if is_read_only => {
+                return Err("read-only goes with prefix or all-keys, not with access".into());
+            }
+            (Some(AccessField::Administrator), None, false) => UserAccess::Administrator,
+            (Some(AccessField::Observer), None, false) => UserAccess::Observer,
+            (None, Some(prefix), false) => UserAccess::Keys(KeyScope::Prefix(prefix), is_read_only),
+            (None, None, true) => UserAccess::Keys(KeyScope::All, is_read_only),
+            _ => return Err("set exactly one of access, prefix and all-keys = true".into()),
+        };
+        let section = declared_users::section(&name, table.public_key.0, &access)
+            .map_err(InvalidValue::new)?;
+
+        if applications.iter().any(|other| other.access.name == name) {
+            return Err("an application has the same name".into());
+        }
+        if let Some(other) = users
+            .iter()
+            .find(|other| other.section.sha256 == section.sha256)
+        {
+            let name = &other.section.user;
+            return Err(
+                format!("{name} has the same public-key; give each user its own key").into(),
+            );
+        }
+
+        users.push(DeclaredUser { section, source });
+        Ok(())
+    });
+    users
 }
 
 /// Looks up a group. A missing one is no error, because the application may be installed later.

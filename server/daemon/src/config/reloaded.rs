@@ -3,7 +3,7 @@
 use kvorum_settings::{Reload, SettingDefinition, host_settings};
 
 use super::settings::HostSettings;
-use super::sources::{APPLICATIONS, NOTIFICATIONS};
+use super::sources::TABLES;
 
 impl HostSettings {
     /// Returns the names of settings that differ in `new` and take effect only after a restart.
@@ -19,14 +19,12 @@ impl HostSettings {
         self.logging.level = new.logging.level;
         self.formation.clone_from(&new.formation);
         self.applications.clone_from(&new.applications);
+        self.users.clone_from(&new.users);
         self.channels.clone_from(&new.channels);
 
         let reloaded = host_settings()
             .filter(|option| option.reload != Reload::Never && self.can_apply(new, option));
-        let names: Vec<_> = reloaded
-            .map(|option| option.name)
-            .chain([APPLICATIONS, NOTIFICATIONS])
-            .collect();
+        let names: Vec<_> = reloaded.map(|option| option.name).chain(TABLES).collect();
         for name in names {
             match new.given.get(name) {
                 Some(given) => self.given.insert(name, given.clone()),

@@ -49,6 +49,7 @@ pub struct HostSettings {
     /// The hosts that form the cluster by themselves.
     pub formation: Option<Arc<FormationOptions>>,
     pub(crate) applications: Vec<DeclaredApplication>,
+    pub(crate) users: Vec<kvorum_admin::DeclaredUser>,
     /// Notification channels of the configuration file.
     pub(super) channels: Channels,
     /// Why features are off although they are configured.
@@ -196,6 +197,7 @@ fn settings(parser: &mut ConfigParser) -> Option<HostSettings> {
     let cluster = cluster::read(parser);
     let formation = formation::read(parser, data_dir.as_deref());
     let applications = declared::applications(parser, data_dir.as_deref());
+    let users = declared::users(parser, &applications);
     let channels = declared::channels(parser);
     let advertised = AdvertiseAddress::read(parser, saved_address::is_translated(parser));
     let advertise = advertised
@@ -261,6 +263,7 @@ fn settings(parser: &mut ConfigParser) -> Option<HostSettings> {
         cluster: cluster?,
         formation,
         applications,
+        users,
         channels,
         disabled: std::mem::take(&mut parser.disabled),
         is_arbiter: false,

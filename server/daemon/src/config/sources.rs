@@ -54,6 +54,8 @@ pub(crate) struct RawValue {
 /// Tables of the configuration file. Their raw value is the text of the whole file, so that an error can name its line.
 pub(super) const APPLICATIONS: &str = "applications";
 pub(super) const NOTIFICATIONS: &str = "notifications";
+pub(super) const USERS: &str = "users";
+pub(super) const TABLES: [&str; 3] = [APPLICATIONS, NOTIFICATIONS, USERS];
 
 /// Values of all sources, one per setting.
 pub(crate) type MergedConfig = BTreeMap<&'static str, RawValue>;
@@ -197,10 +199,7 @@ impl Collected {
 
         for (name, value) in table {
             let source = ConfigSource::File(path.to_owned(), line_of(&text, name.span().start));
-            match [APPLICATIONS, NOTIFICATIONS]
-                .into_iter()
-                .find(|table| table == name.get_ref())
-            {
+            match TABLES.into_iter().find(|table| table == name.get_ref()) {
                 Some(table) => self.add(
                     table,
                     RawValue {
@@ -215,12 +214,7 @@ impl Collected {
 
     fn add_file_key(&mut self, name: &str, value: &DeValue<'_>, source: ConfigSource) {
         let Some(key) = catalog::host_setting(name) else {
-            let hint = did_you_mean(
-                name,
-                host_settings()
-                    .map(|key| key.name)
-                    .chain([APPLICATIONS, NOTIFICATIONS]),
-            );
+            let hint = did_you_mean(name, host_settings().map(|key| key.name).chain(TABLES));
             self.problems.push(ConfigError::new(format!(
                 "unknown key {} ({source}){hint}",
                 quote_value(name)

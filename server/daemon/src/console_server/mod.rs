@@ -67,6 +67,7 @@ impl ConsoleServer {
         tokio::spawn(upkeep::run(admin.clone()));
         let (attempted, applications_attempted) = watch::channel(false);
         tokio::spawn(reconcile_declared(admin.clone(), attempted));
+        tokio::spawn(kvorum_admin::declared_users::run(admin.clone()));
         tokio::spawn(notifications::run(admin.clone(), settings.data_dir.clone()));
         if let Some(heartbeat) = settings.health_ping.clone() {
             tokio::spawn(notifications::send_heartbeats(admin.clone(), heartbeat));

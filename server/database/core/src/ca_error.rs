@@ -76,4 +76,13 @@ pub enum CaError {
     /// An administrator has removed the member of this name.
     #[error("an administrator has removed the member of this name")]
     NameBarred,
+    /// The configuration file alone decides on the rights and the key of a declared user.
+    #[error(
+        "this user, role or key belongs to a [users] section of the configuration file: change it there, and reload the \
+         service"
+    )]
+    Declared,
+    /// All observers would get the permission.
+    #[error("the observer role cannot have permissions: grant the user another role")]
+    ObserverRole,
 }

@@ -22,6 +22,7 @@ pub mod command_result;
 pub mod compactor;
 pub mod console;
 mod console_error;
+pub mod declared_users;
 pub mod error;
 pub mod etcd_version;
 pub mod feature_level;

@@ -29,6 +29,9 @@ pub(crate) async fn remove(admin: &Admin, name: &str) -> Result<(), AdminError> 
         return Err(AdminError::conflict(message));
     }
 
+    let deletion = Op::UserDelete(name.to_owned());
+    member.auth().store().check_not_reserved(&deletion)?;
+
     // This proposal checks the requester. It also follows the one with which a restored cluster sets its feature level.
     session_epoch::advance(member, name).await?;
 
@@ -36,7 +39,6 @@ pub(crate) async fn remove(admin: &Admin, name: &str) -> Result<(), AdminError> 
     let rest = async {
         member.ca().end_keys_of(name).await?;
 
-        let deletion = Op::UserDelete(name.to_owned());
         match member.auth().change(&AuthInfo::internal(), deletion).await {
             Ok(_) | Err(Error::UserNotFound) => {}
             Err(error) => return Err(error.into()),

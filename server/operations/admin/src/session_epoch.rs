@@ -64,6 +64,7 @@ fn expiring_links(member: &MemberHandle, user: &str) -> Vec<Op> {
         first_run: false,
         user: user.to_owned(),
         by: "(expired, to replace an open link)".to_owned(),
+        ..SetupLinkCreate::default()
     });
     expired.map(Op::LinkCreate).collect()
 }

@@ -1,11 +1,14 @@
-//! Single-use links that set a console password: for the first administrator, and after a password is lost.
+//! Single-use links that set a console password, for the first administrator and after a password is lost, or that sign in
+//! a declared user.
 
 use std::collections::BTreeSet;
 
 use kvorum_admin_api::{CreateSetupLinkRequest, Secret, SetupLink};
 use kvorum_core::auth::ROOT_USER;
-use kvorum_member::console_tables::ConsoleRequestError;
-use kvorum_member::{AdminError, MemberHandle};
+use kvorum_core::ca::CaError;
+use kvorum_member::console_tables::{self, ConsoleRequestError};
+use kvorum_member::{AdminError, Error, MemberHandle};
+use kvorum_proto::kvorumpb::PresentedKey;
 
 use crate::audit::Actor;
 use crate::context::Admin;
@@ -20,11 +23,13 @@ pub async fn create(
     actor: &Actor,
     request: CreateSetupLinkRequest,
 ) -> Result<SetupLink, AdminError> {
-    let Some(console_url) = &admin.process.login_url else {
-        let message = "console login is not enabled on this member: start it with --listen-console-url and \
-            --console-login required";
-        return Err(AdminError::conflict(message));
-    };
+    let console_url = login_url(admin)?;
+    let user = request.user.as_deref().unwrap_or(ROOT_USER);
+    if admin.member.auth().store().is_declared(user) {
+        return Err(AdminError::conflict(format!(
+            "{user} is a declared user, who requests a link with its own key: add --cert and --key"
+        )));
+    }
 
     if request.end_sessions {
         let ended = admin.member.end_console_sessions(&actor.name).await;
@@ -40,18 +45,45 @@ pub async fn create(
         }
     }
 
-    let user = request.user.as_deref().unwrap_or(ROOT_USER);
     // The page of the first administrator's link also sets up the cluster, and that link ends once there is one.
     let first_run = user == ROOT_USER
         && admin.catch_up().await
         && !admin.member.auth().store().has_administrator();
     let created = new_link(&admin.member, console_url, first_run, user, &actor.name).await;
-    created.map_err(|error| match error {
+    created.map_err(|error| api_error(user, error))
+}
+
+/// Creates a link that signs in the declared user who has presented `key`.
+///
+/// # Errors
+/// Returns an error if the console has no login, the key has lost its access, or there is no quorum.
+pub async fn create_for_key(admin: &Admin, key: &PresentedKey) -> Result<SetupLink, AdminError> {
+    let console_url = login_url(admin)?;
+    let ca_state = admin.member.ca_state();
+    let declared = ca_state
+        .declared_user(&key.user)
+        .filter(|declared| declared.sha256 == key.sha256)
+        .ok_or(Error::Ca(CaError::RequesterRejected))?;
+
+    let created = admin.member.create_key_link(declared).await;
+    let link = created.map_err(|error| api_error(&key.user, error))?;
+    Ok(with_url(console_url, &link))
+}
+
+fn login_url(admin: &Admin) -> Result<&str, AdminError> {
+    let message = "console login is not enabled on this member: start it with --listen-console-url and \
+        --console-login required";
+    let url = admin.process.login_url.as_deref();
+    url.ok_or_else(|| AdminError::conflict(message))
+}
+
+fn api_error(user: &str, error: ConsoleRequestError) -> AdminError {
+    match error {
         ConsoleRequestError::Rejected(error) => {
             AdminError::unprocessable(format!("{user:?}: {error}"))
         }
         error => AdminError::unavailable(format!("failed to create setup link: {error}")),
-    })
+    }
 }
 
 /// Returns a link that sets the root password, or `None` if an administrator already exists. Call this once the member
@@ -81,15 +113,18 @@ async fn new_link(
     by: &str,
 ) -> Result<SetupLink, ConsoleRequestError> {
     let link = member.create_setup_link(first_run, user, by).await?;
+    Ok(with_url(console_url, &link))
+}
 
+fn with_url(console_url: &str, link: &console_tables::SetupLink) -> SetupLink {
     // The code follows `#`, which browsers do not send to the server.
     let url = format!(
         "{}/setup#{}",
         console_url.trim_end_matches('/'),
         &*link.code
     );
-    Ok(SetupLink {
+    SetupLink {
         url: Secret(url),
         expires_unix_ms: link.expires.unix_ms(),
-    })
+    }
 }

@@ -98,6 +98,7 @@ pub(crate) fn api_error(error: Error) -> AdminError {
             ErrorCode::Conflict,
             "users or roles were modified concurrently; review them and try again",
         ),
+        Error::Ca(_) => return error.into(),
         other => return AdminError::unavailable(other.to_string()),
     };
     AdminError::new(code, format!("{error}: {advice}"))

@@ -5,7 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_admin_api::ErrorCode;
 use kvorum_core::Error;
-use kvorum_core::ca::{CaError, CaState, ISSUING_KEY_AAD, ROOT_KEY_AAD, access_end};
+use kvorum_core::ca::{
+    CaError, CaState, ISSUING_KEY_AAD, ROOT_KEY_AAD, access_end, declared_serial,
+};
 use kvorum_member::{AdminError, ClusterKeySource};
 use kvorum_pki::age_keys::{PrivateKey, PublicKey};
 use kvorum_pki::seal::{self, ClusterKey};
@@ -17,7 +19,8 @@ use kvorum_pki::{
 };
 use kvorum_proto::kvorumpb::revocation::Subject;
 use kvorum_proto::kvorumpb::{
-    CertificateKind, ClientKey, ClusterKeyUpdate, IssuingCaRecord, JoinErrorCode, KeyRenewal,
+    CertificateKind, ClientKey, ClusterKeyUpdate, DeclaredKey, IssuingCaRecord, JoinErrorCode,
+    KeyRenewal,
 };
 use kvorum_types::Timestamp;
 use rustls_pki_types::CertificateDer;
@@ -134,6 +137,16 @@ fn key_record(key: &ClientKey) -> KeyRecord {
         series: Serial::from_bytes(&key.series),
         end: Timestamp::from_unix_s(access_end(key)),
         is_renewed: key.renewal() != KeyRenewal::None && key.replaced_unix_s == 0,
+    }
+}
+
+/// The rights of a declared administrator come from its user's roles, so that they can change while it is connected.
+fn declared_record(key: &DeclaredKey) -> KeyRecord {
+    KeyRecord {
+        kind: IdentityKind::Client(key.user.clone()),
+        series: Serial::from_bytes(&declared_serial(&key.sha256)),
+        end: Timestamp::MAX,
+        is_renewed: false,
     }
 }
 
@@ -302,6 +315,10 @@ impl CaKeyStore {
         let keys = ca_state.client_keys.values();
         store.client_keys = keys
             .map(|key| (key.sha256.to_vec(), key_record(key)))
+            .collect();
+        let declared = ca_state.declared_users();
+        store.declared_keys = declared
+            .map(|key| (key.sha256.to_vec(), declared_record(key)))
             .collect();
 
         let cross_signed = ca_state

@@ -14,7 +14,7 @@ use kvorum_member::console_tables::{ConsoleRequestError, LINK_LIFETIME_MS, diges
 use kvorum_member::{AdminError, AuthenticateError, ConnectionInfo, Error, PasswordError};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{
-    AuditEvent, LoginFailed, PasswordChange, SessionEnd, SessionKey, SetupLinkRedeem,
+    AuditEvent, LoginFailed, PasswordChange, SessionEnd, SessionKey, SetupLink, SetupLinkRedeem,
     console_op::Op,
 };
 use kvorum_types::Timestamp;
@@ -139,6 +139,7 @@ impl Gate {
             LoginMethod::Password => "by password",
             LoginMethod::SetupLink => "by setup link",
             LoginMethod::Certificate(_) => "by certificate",
+            LoginMethod::DeclaredKey(_) => "by the link of a declared key",
         };
         let signer = self.get_or_create_signer().await?;
         let epoch = session_epoch::current(&self.member, user);
@@ -237,6 +238,16 @@ impl Gate {
 
     /// Returns the user of a setup link if it is valid.
     pub(crate) fn link(&self, code: &Secret) -> Result<SetupLinkCheckResponse, AdminError> {
+        let link = self.valid_link(code)?;
+        Ok(SetupLinkCheckResponse {
+            first_run: link.first_run,
+            is_declared: !link.key_binding.is_empty(),
+            user: link.user,
+            expires_unix_ms: link.expires_unix_ms,
+        })
+    }
+
+    fn valid_link(&self, code: &Secret) -> Result<SetupLink, AdminError> {
         self.require_login()?;
         let console = self.member.console();
         let users = self.member.auth().store();
@@ -255,29 +266,39 @@ impl Gate {
             .map_err(|error| api_error(error.into()))?;
         self.require_accepted(&link.user)?;
 
-        Ok(SetupLinkCheckResponse {
-            first_run: link.first_run,
-            user: link.user.clone(),
-            expires_unix_ms: link.expires_unix_ms,
-        })
+        let binding = HEXLOWER.encode(&link.key_binding);
+        if !binding.is_empty() && !self.is_bound(&link.user, &binding) {
+            let message =
+                "the key that has requested this link has lost its access: ask an administrator";
+            return Err(AdminError::new(ErrorCode::InvalidSetupLink, message));
+        }
+        Ok(link.clone())
     }
 
-    /// Sets the password of a setup link's user, and opens a session.
+    /// Sets the password of a setup link's user, unless that user is declared, and opens a session.
     pub(crate) async fn set_up(
         &self,
         setup: SetupRequest,
         headers: &HeaderMap,
         peer: &ConnectionInfo,
     ) -> Result<Session, AdminError> {
-        let user = self.link(&setup.code)?.user;
+        let SetupLink {
+            user, key_binding, ..
+        } = self.valid_link(&setup.code)?;
         let password = Zeroizing::new(setup.password.0);
-        password::check(&password)?;
-        let hash = self
-            .member
-            .auth()
-            .hash_password(password)
-            .await
-            .map_err(hashing_failed)?;
+        let (hash, via) = if key_binding.is_empty() {
+            password::check(&password)?;
+            let hash = self.member.auth().hash_password(password).await;
+            (hash.map_err(hashing_failed)?, LoginMethod::SetupLink)
+        } else if password.is_empty() {
+            let binding = HEXLOWER.encode(&key_binding);
+            (Bytes::new(), LoginMethod::DeclaredKey(binding))
+        } else {
+            return Err(AdminError::unprocessable(
+                "a declared user has no password: omit it",
+            ));
+        };
+
         let redeem = SetupLinkRedeem {
             code: digest(setup.code.0.as_bytes()),
             user: user.clone(),
@@ -285,7 +306,6 @@ impl Gate {
             source: peer.rate_limit_key(),
         };
         self.change(Op::LinkRedeem(redeem)).await?;
-        let via = LoginMethod::SetupLink;
         self.open(&user, &hash, via, headers, peer).await
     }
 

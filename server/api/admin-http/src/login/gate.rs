@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use axum::http::{HeaderMap, HeaderValue};
 use kvorum_admin::{Actor, session_epoch};
 use kvorum_core::auth::AuthInfo;
+use kvorum_core::ca::login_binding;
 use kvorum_member::{
     AdminError, Administrator, CallerIdentity, ConnectionInfo, Credential, Error, MemberHandle,
 };
@@ -42,8 +43,16 @@ pub(crate) enum ConsoleCaller {
     Idle(Arc<Session>),
     /// Client of the admin socket or the client port. It has no session, and all rights.
     Administrator(Administrator, AuthInfo),
-    /// Other user on the client port. It has no session, and may use only the routes of `kvorum keys`.
-    Client(AuthInfo),
+    /// Other user on the client port. It has no session, and may use only a few routes, such as those of `kvorum keys`.
+    Client(Client),
+}
+
+/// User on the client port who is no administrator.
+#[derive(Clone, Debug)]
+pub(crate) struct Client {
+    auth_info: AuthInfo,
+    is_observer: bool,
+    pub(crate) is_declared: bool,
 }
 
 /// Signed-in user of a request.
@@ -52,6 +61,7 @@ pub(crate) struct SignedIn {
     pub(crate) session: Arc<Session>,
     auth_info: AuthInfo,
     pub(crate) is_root: bool,
+    is_observer: bool,
 }
 
 impl ConsoleCaller {
@@ -59,7 +69,7 @@ impl ConsoleCaller {
     pub(crate) fn user(&self) -> Option<&str> {
         match self {
             Self::SignedIn(user) => Some(&user.session.user),
-            Self::Client(auth_info) => auth_info.user_name(),
+            Self::Client(client) => client.auth_info.user_name(),
             Self::Administrator(administrator, _) => Some(administrator.name()),
             Self::AuthDisabled | Self::Anonymous | Self::Idle(_) => None,
         }
@@ -70,6 +80,20 @@ impl ConsoleCaller {
         matches!(
             self,
             Self::Administrator(..) | Self::SignedIn(SignedIn { is_root: true, .. })
+        )
+    }
+
+    /// Returns `true` for a user with the observer role.
+    pub(crate) const fn is_observer(&self) -> bool {
+        matches!(
+            self,
+            Self::SignedIn(SignedIn {
+                is_observer: true,
+                ..
+            }) | Self::Client(Client {
+                is_observer: true,
+                ..
+            })
         )
     }
 
@@ -106,7 +130,9 @@ impl ConsoleCaller {
     pub(crate) fn auth_info(&self) -> AuthInfo {
         match self {
             Self::SignedIn(user) => user.auth_info.clone(),
-            Self::Administrator(_, auth_info) | Self::Client(auth_info) => auth_info.clone(),
+            Self::Administrator(_, auth_info) | Self::Client(Client { auth_info, .. }) => {
+                auth_info.clone()
+            }
             Self::AuthDisabled | Self::Anonymous | Self::Idle(_) => AuthInfo::anonymous(),
         }
     }
@@ -202,9 +228,14 @@ impl Gate {
 
     /// Returns the caller for a user whom the client listener has verified; anonymous if the user is revoked.
     pub(crate) fn client(&self, user: &str) -> ConsoleCaller {
+        let users = self.member.auth().store();
         self.identify(user)
             .map_or(ConsoleCaller::Anonymous, |identity| {
-                ConsoleCaller::Client(identity.auth_info)
+                ConsoleCaller::Client(Client {
+                    auth_info: identity.auth_info,
+                    is_observer: users.is_observer(user),
+                    is_declared: users.is_declared(user),
+                })
             })
     }
 
@@ -220,6 +251,7 @@ impl Gate {
         ConsoleCaller::SignedIn(SignedIn {
             auth_info: identity.auth_info,
             is_root: identity.administrator.is_some(),
+            is_observer: self.member.auth().store().is_observer(&session.user),
             session: Arc::new(session),
         })
     }
@@ -257,19 +289,28 @@ impl Gate {
             return false;
         };
 
-        let matches_connection = match &session.via {
+        let has_credential = match &session.via {
             LoginMethod::Certificate(serial) => peer
                 .admin
                 .as_ref()
                 .is_some_and(|admin| admin.user == session.user && admin.serial == *serial),
+            LoginMethod::DeclaredKey(binding) => self.is_bound(&session.user, binding),
             LoginMethod::Password | LoginMethod::SetupLink => true,
         };
         let epoch = session_epoch::current(&self.member, &session.user);
-        matches_connection
+        has_credential
             && session.epoch == epoch
             && signer.has_password(session, &user.password)
             && !self.has_ended(&session.id)
             && self.identify(&session.user).is_ok()
+    }
+
+    /// Returns `true` if the declared key that a link or a session is bound to has had access ever since. `binding` is
+    /// hexadecimal.
+    pub(super) fn is_bound(&self, user: &str, binding: &str) -> bool {
+        let ca_state = self.member.ca_state();
+        let key = ca_state.declared_user(user);
+        key.is_some_and(|key| format!("{:x}", login_binding(key)) == binding)
     }
 
     /// Returns `true` while an event stream may continue. A browser that is still in use reconnects with its renewed

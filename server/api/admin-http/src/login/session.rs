@@ -31,6 +31,8 @@ pub(crate) enum LoginMethod {
     SetupLink,
     /// By the client certificate with this serial number. Each connection must present it.
     Certificate(String),
+    /// By a link that the holder of a declared key has requested, with that key's binding in hexadecimal.
+    DeclaredKey(String),
 }
 
 /// Content of a session cookie.

@@ -5,7 +5,7 @@ use kvorum_admin_api::{Empty, Overview};
 use kvorum_member::AdminError;
 
 use crate::call::Call;
-use crate::health::{sees_all_checks, visible_overview};
+use crate::health::{audience, visible_overview};
 use crate::state::event_stream;
 
 pub(crate) async fn overview(
@@ -30,7 +30,7 @@ pub(crate) async fn events(
     let (member, viewer) = (console.member.clone(), caller.clone());
     let stream = console
         .feed
-        .subscribe(move || sees_all_checks(&member, &viewer))
+        .subscribe(move || audience(&member, &viewer))
         .ok_or_else(|| {
             AdminError::unavailable("too many consoles are open; close one and try again")
         })?;

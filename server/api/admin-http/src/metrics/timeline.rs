@@ -4,11 +4,11 @@ use kvorum_admin::events;
 use kvorum_admin_api::availability::Availability;
 use kvorum_admin_api::events::{ClusterEvent, EventList};
 use kvorum_admin_api::queries::EventsQuery;
-use kvorum_admin_api::{Empty, LeaderChange, LeaderChangeCause};
+use kvorum_admin_api::{Audience, Empty, LeaderChange, LeaderChangeCause};
 use kvorum_member::AdminError;
 
 use crate::call::Call;
-use crate::health::sees_all_checks;
+use crate::health::audience;
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 
@@ -32,14 +32,15 @@ fn matches(query: &EventsQuery, event: &ClusterEvent) -> bool {
         && query.text.to_lowercase().split_whitespace().all(has_word)
 }
 
-/// Returns the matching events. Users without the root role get only leader changes.
+/// Returns the matching events. Users without the root or observer role get only leader changes.
 pub(crate) async fn list(
     Call {
         console, caller, ..
     }: Call,
     query: EventsQuery,
 ) -> Result<EventList, AdminError> {
-    let is_restricted = !sees_all_checks(&console.member, &caller);
+    let audience = audience(&console.member, &caller);
+    let is_restricted = audience == Audience::Other;
     let mut events: Vec<ClusterEvent> = if is_restricted {
         visible_changes(&console, &caller)
             .await
@@ -47,7 +48,7 @@ pub(crate) async fn list(
             .map(events::leader_event)
             .collect()
     } else {
-        events::timeline(&console.admin).await
+        events::timeline(&console.admin, audience == Audience::Observer).await
     };
 
     events.retain(|event| matches(&query, event));

@@ -2,9 +2,8 @@
 
 use axum::http::{HeaderValue, Method, header};
 use axum::response::Response;
-use kvorum_admin_api::ErrorCode;
-use kvorum_admin_api::Input;
-use kvorum_admin_api::endpoints::KEY_COMMAND_ROUTES;
+use kvorum_admin_api::endpoints::{CreateSetupLink, KEY_COMMAND_ROUTES};
+use kvorum_admin_api::{Endpoint as _, ErrorCode, Input, OBSERVER_ROUTES, Route};
 use kvorum_member::AdminError;
 
 use super::rule::RouteAccess::{Administrator, Dashboard, Public, Root, Session, SignedIn, User};
@@ -50,11 +49,22 @@ pub(crate) fn authorize(
         });
     };
 
-    let is_key_command = KEY_COMMAND_ROUTES
-        .iter()
-        .any(|route| route.path == path && (route.input != Input::Get) == (method == Method::POST));
+    let is_one_of = |routes: &[Route]| {
+        let mut routes = routes.iter();
+        routes.any(|route| {
+            route.path == path && (route.input != Input::Get) == (method == Method::POST)
+        })
+    };
     let denial = match (required, caller) {
-        (SignedIn | User, ConsoleCaller::Client(_)) if is_key_command => return Ok(()),
+        _ if caller.is_observer() && is_one_of(&OBSERVER_ROUTES) => return Ok(()),
+        (SignedIn | User, ConsoleCaller::Client(_)) if is_one_of(&KEY_COMMAND_ROUTES) => {
+            return Ok(());
+        }
+        (_, ConsoleCaller::Client(client))
+            if client.is_declared && is_one_of(&[CreateSetupLink::ROUTE]) =>
+        {
+            return Ok(());
+        }
         (_, ConsoleCaller::Client(_)) => "only administrators may do this",
         (Public | Session, ConsoleCaller::Administrator(..)) => {
             "sessions exist only on the console's port"

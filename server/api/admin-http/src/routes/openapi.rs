@@ -177,6 +177,9 @@ fn operation(rule: &RouteRule, mut docs: RouteDocs, has_login: bool) -> PathItem
             "Requires a session if login is enabled. Responses that contain keys require read permission for them."
         }
         RouteAccess::User => "Requires a user whose roles grant access to the keys.",
+        RouteAccess::Root if kvorum_admin_api::OBSERVER_ROUTES.contains(&rule.route) => {
+            "Requires the root role or the observer role."
+        }
         RouteAccess::Root => "Requires the root role.",
     };
 

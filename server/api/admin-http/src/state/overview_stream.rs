@@ -7,8 +7,7 @@ use std::time::Duration;
 use axum::response::sse;
 use futures_util::stream::{self, Stream, StreamExt};
 use kvorum_admin::Admin;
-use kvorum_admin_api::health::hide_root_checks;
-use kvorum_admin_api::{Overview, OverviewEvent};
+use kvorum_admin_api::{Audience, Overview, OverviewEvent};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, watch};
 use tokio::time::MissedTickBehavior;
 
@@ -40,6 +39,7 @@ struct Latest {
 struct Message {
     id: u64,
     text: Arc<str>,
+    observer_text: Arc<str>,
     /// The event without the health checks that only root may see.
     restricted_text: Arc<str>,
 }
@@ -60,10 +60,10 @@ impl OverviewStream {
 
     /// Returns the event stream for one tab: the full state, then updates. `None` if too many tabs are connected.
     ///
-    /// `sees_all_checks` is called for each event, because a user may lose the root role while connected.
-    pub(crate) fn subscribe<F: Fn() -> bool>(
+    /// `audience` is called for each event, because a user may lose the root role while connected.
+    pub(crate) fn subscribe<F: Fn() -> Audience>(
         self: &Arc<Self>,
-        sees_all_checks: F,
+        audience: F,
     ) -> Option<impl Stream<Item = Result<sse::Event, Infallible>> + use<F>> {
         let permit = Arc::clone(&self.streams).try_acquire_owned().ok()?;
         let subscriber = Subscriber {
@@ -77,10 +77,10 @@ impl OverviewStream {
             Some((message, subscriber))
         });
         Some(messages.map(move |message| {
-            let text = if sees_all_checks() {
-                &message.text
-            } else {
-                &message.restricted_text
+            let text = match audience() {
+                Audience::Administrator => &message.text,
+                Audience::Observer => &message.observer_text,
+                Audience::Other => &message.restricted_text,
             };
             Ok(sse::Event::default()
                 .id(message.id.to_string())
@@ -206,17 +206,20 @@ fn message(id: u64, mut event: OverviewEvent) -> Message {
     };
 
     let text = serialize(&event);
-    let restricted_text = match &mut event {
-        OverviewEvent::Full { overview } => {
-            hide_root_checks(overview);
-            serialize(&event)
-        }
-        OverviewEvent::Sample { .. } => Arc::clone(&text),
-    };
+    // Each audience sees a part of what the previous one sees.
+    let [observer_text, restricted_text] =
+        [Audience::Observer, Audience::Other].map(|audience| match &mut event {
+            OverviewEvent::Full { overview } => {
+                audience.restrict(overview);
+                serialize(&event)
+            }
+            OverviewEvent::Sample { .. } => Arc::clone(&text),
+        });
 
     Message {
         id,
         text,
+        observer_text,
         restricted_text,
     }
 }

@@ -80,6 +80,7 @@ fn process_info() -> ProcessInfo {
     };
     ProcessInfo {
         applications: watch::channel(Vec::new()).1,
+        users: watch::channel(Vec::new()).1,
         console_url: None,
         login_url: None,
         health: HealthResults::default(),

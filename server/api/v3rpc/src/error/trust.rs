@@ -26,6 +26,8 @@ impl From<CaError> for Status {
             | CaError::NoRotation
             | CaError::SecretDisabled
             | CaError::NameBarred
+            | CaError::Declared
+            | CaError::ObserverRole
             | CaError::RotationNotReady => Code::FailedPrecondition,
         };
         Self::new(code, format!("kvorum: {error}"))

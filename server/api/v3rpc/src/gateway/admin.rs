@@ -1,4 +1,4 @@
-//! The admin API on the client port: admits administrators, and other users to the routes for their keys.
+//! The admin API on the client port: admits administrators, and other users to the routes that their roles open.
 //!
 //! All other requests are rejected here, on the I/O thread, so that they cannot load the thread of the control plane.
 
@@ -83,9 +83,14 @@ async fn admit(
 
     // While authentication is disabled, a caller whose roles are not enforced would pass every permission check.
     let users = cx.handle.auth().store();
-    let is_admitted =
-        api.user_paths.contains(&head.uri.path()) && users.is_checked(&caller.auth_info);
-    let Some(user) = caller.auth_info.user_name().filter(|_| is_admitted) else {
+    let path = head.uri.path();
+    let is_admitted = |user: &&str| {
+        let has_path = api.user_paths.contains(&path)
+            || (api.observer_paths.contains(&path) && users.is_observer(user))
+            || (api.declared_user_paths.contains(&path) && users.is_declared(user));
+        has_path && users.is_checked(&caller.auth_info)
+    };
+    let Some(user) = caller.auth_info.user_name().filter(is_admitted) else {
         let has_cluster_ca = cx.cert_connections.has_cluster_ca();
         return Err(not_administrator(&cx.handle, has_cluster_ca, &caller));
     };

@@ -17,6 +17,8 @@ const EXAMPLES: &[&str] = &[
     "kvorum app renew shop",
     "kvorum app remove shop",
     "kvorum admin add ada --out-dir ~/.config/kvorum",
+    "kvorum admin keygen carol --access administrator",
+    "kvorum admin keygen deploy --prefix /config/",
     "kvorum admin renew ada",
     "kvorum admin login-link",
     "kvorum keys export /shop/ > shop.yaml",

@@ -5,6 +5,7 @@
 
 mod enroll;
 mod existing;
+mod keygen;
 mod output_files;
 mod ownership;
 mod renew;
@@ -34,6 +35,7 @@ use crate::join_token::read_token;
 use crate::output::report::JsonFlag;
 use crate::output::time;
 
+pub(crate) use keygen::KeygenArgs;
 pub(crate) use output_files::{absolute, write_public};
 
 pub(crate) const RENEW_HELP: &str = "\

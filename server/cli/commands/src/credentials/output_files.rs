@@ -118,6 +118,13 @@ impl OutputFiles {
         chain.map(|chain| chain.serial)
     }
 
+    /// Returns `true` if the existing certificate comes with that of an issuing CA.
+    pub(super) fn has_issued_certificate(&self) -> bool {
+        let pem = safe_path::read(&self.cert).unwrap_or_default();
+        let certificates = certificates_from_pem(&pem).unwrap_or_default();
+        certificates.len() > 1
+    }
+
     /// Returns the saved client URLs, or an empty list if the file cannot be read.
     pub(super) fn endpoints(&self) -> Vec<String> {
         let text = safe_path::read_to_string(&self.dir.join(ENDPOINTS)).unwrap_or_default();

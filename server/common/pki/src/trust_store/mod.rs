@@ -1,6 +1,6 @@
 //! Trusted roots, revocations, and the verification of certificate chains.
 //!
-//! A client whose key is on record is judged by that record alone. All other certificates need a chain to a trusted root.
+//! A client whose key is on record or declared is judged by that alone. All other certificates need a chain to a trusted root.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,13 +8,14 @@ use std::time::Duration;
 use kvorum_types::Timestamp;
 use rustls_pki_types::{CertificateDer, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
-use x509_parser::prelude::X509Certificate;
+use x509_parser::prelude::{X509Certificate, X509Version};
 
+use crate::chain::sha256;
 use crate::crypto_provider::provider;
 use crate::der::parsed;
 use crate::{
-    CertificateChain, CertificateError, CertificateIdentity, IdentityKind, Serial, TrustDomain,
-    Validity,
+    CertificateChain, CertificateError, CertificateIdentity, IdentityKind, PublicKeyDigest, Serial,
+    TrustDomain, Validity,
 };
 
 /// Maximum length of a chain. Those of the cluster CA have a leaf, an issuing CA and up to eight cross-signed roots; the
@@ -48,6 +49,8 @@ pub struct TrustStore {
     pub former_roots: Vec<CertificateDer<'static>>,
     /// Keys of applications and administrators, by the SHA-256 of the public key.
     pub client_keys: BTreeMap<Vec<u8>, KeyRecord>,
+    /// Keys of the declared users that have access, by the SHA-256 of the public key.
+    pub declared_keys: BTreeMap<Vec<u8>, KeyRecord>,
     /// Known issuing CAs, for peers that omit them from their chain.
     pub intermediates: Vec<CertificateDer<'static>>,
     /// Serial numbers of revoked certificates.
@@ -106,6 +109,7 @@ impl TrustStore {
             retired: RetiredRoots::default(),
             former_roots: Vec::new(),
             client_keys: BTreeMap::new(),
+            declared_keys: BTreeMap::new(),
             intermediates: Vec::new(),
             revoked_serials: BTreeSet::new(),
             permanently_revoked_serials: BTreeSet::new(),
@@ -191,7 +195,31 @@ impl TrustStore {
         check_size(chain)?;
         let leaf =
             parsed(first).map_err(|error| CertificateError::Unreadable(error.to_string()))?;
+        let key_sha256 = sha256(leaf.public_key().raw);
+        let is_client = purpose == CertificatePurpose::Client;
+        if let Some(record) = self
+            .declared_keys
+            .get(&key_sha256[..])
+            .filter(|_| is_client)
+        {
+            // For version 1, the handshake is verified with the key that was read here.
+            if leaf.version() != X509Version::V1 {
+                check_key_is_unambiguous(first, &leaf)?;
+            }
+            return Ok(CertificateIdentity {
+                kind: record.kind.clone(),
+                serial: record.series.clone(),
+                not_after: record.end,
+                key_sha256,
+                is_declared: true,
+            });
+        }
+
         let identity = CertificateIdentity::read(&leaf, self.domain);
+        let is_self_issued = leaf.issuer().as_raw() == leaf.subject().as_raw();
+        if is_client && is_self_issued && matches!(identity, Err(CertificateError::NoIdentity(_))) {
+            return Err(CertificateError::NotDeclared(PublicKeyDigest(key_sha256)));
+        }
 
         // Defer `NoIdentity`: the certificate may be from a foreign CA, which is the more useful error.
         if let Err(CertificateError::Unreadable(_) | CertificateError::WrongTrustDomain { .. }) =
@@ -204,8 +232,7 @@ impl TrustStore {
         let signed_at = Validity::of(&leaf).not_before;
         let verify = |roots| self.verify_path(roots, first, rest, purpose, signed_at);
         let claimed = identity.as_ref().ok();
-        let client = claimed
-            .filter(|claimed| purpose == CertificatePurpose::Client && claimed.user().is_some());
+        let client = claimed.filter(|claimed| is_client && claimed.user().is_some());
         let record = client.and_then(|client| self.client_keys.get(&client.key_sha256[..]));
         if let Some((claimed, record)) = client.zip(record) {
             check_key_is_unambiguous(first, &leaf)?;
@@ -247,6 +274,7 @@ impl TrustStore {
             serial: record.series.clone(),
             not_after: record.end,
             key_sha256: claimed.key_sha256,
+            is_declared: false,
         };
         self.check_not_revoked(&identity)?;
         self.check_not_revoked(claimed)?;

@@ -9,6 +9,7 @@ mod apply;
 mod auth_info;
 mod authorize;
 pub mod required_permissions;
+mod reserved_roles;
 mod store;
 mod writers;
 
@@ -19,5 +20,6 @@ pub use access_decision::{AccessDecision, KeyAccess, RolePermission};
 pub use apply::{AuthApplyResult, AuthEvent};
 pub use auth_info::AuthInfo;
 pub use required_permissions::RequiredPermission;
+pub use reserved_roles::{DECLARED_ROLE_PREFIX, OBSERVER_ROLE, declared_role};
 pub use store::{AuthStore, ROOT_ROLE, ROOT_USER};
 pub use writers::Writer;

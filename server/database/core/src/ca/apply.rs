@@ -41,6 +41,7 @@ impl CaState {
         }
 
         self.check_not_frozen(op)?;
+        self.check_not_declared(op)?;
 
         let now_unix_s = change.now_unix_s;
         let previous = self.metadata.clone();
@@ -92,6 +93,7 @@ impl CaState {
             Op::UserCutoff(user) => self.revoke_user_by_date(user, now_unix_s)?,
             Op::KeyHostAdd(key) => self.add_key_host(key)?,
             Op::RejectedKeysPurge(_) => self.purge_rejected(now_unix_s),
+            Op::UsersDeclare(report) => self.declare_users(report, members, now_unix_s)?,
         }
         Ok(CommandResult::Done)
     }

@@ -34,7 +34,7 @@ const SERIES_MAX: usize = 128;
 const EARLIER_SERIALS_MAX: usize = 16;
 /// Tolerated clock skew for a certificate's issue time, in seconds.
 const SKEW_S: i64 = 3600;
-const DIGEST_BYTES: usize = 32;
+pub(super) const DIGEST_BYTES: usize = 32;
 
 /// Reasons why the holder of a key cannot renew its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -36,6 +36,8 @@ pub enum KeyRejection {
     UserRevoked,
     /// It has no record, and a revocation by date or a lockout has ended the access of such keys.
     Unrecorded,
+    /// It was declared for this user, and the files no longer give it access.
+    Undeclared,
 }
 
 /// Returns the revocation of a subject by the administrator `by`, as it is proposed.
@@ -64,6 +66,10 @@ impl CaState {
             Some(KeyRejection::UserRevoked)
         } else if self.is_serial_revoked(serial) {
             Some(KeyRejection::Revoked(serial.clone()))
+        } else if key.is_declared {
+            let declared = self.declared_user(&key.user);
+            let has_access = declared.is_some_and(|declared| declared.sha256 == key.sha256);
+            (!has_access).then_some(KeyRejection::Undeclared)
         } else {
             (needs_record && record.is_none()).then_some(KeyRejection::Unrecorded)
         }
@@ -103,14 +109,17 @@ impl CaState {
     }
 
     fn revoking_keys_of(&self, user: &str, by: &str) -> Vec<Op> {
-        self.ending_keys_of(user, |key| {
+        let mut changes = self.ending_keys_of(user, |key| {
             let is_by_administrator = self
                 .revoked_serials
                 .get(&key.series)
                 .is_some_and(|revocation| !revocation.revoked_by.is_empty());
             let is_revoked = is_by_administrator || self.is_issued_by_removed_member(&key.series);
             (!is_revoked).then(|| self.serial_revocation(&key.series, by))
-        })
+        });
+
+        changes.extend(self.revoking_declared_keys(user, by));
+        changes
     }
 
     /// Returns the changes that end the access of all keys and tokens that `user` has now, and leave the name free.

@@ -227,6 +227,7 @@ impl CaState {
             (LockoutStage::Removing, Some(keys)) => {
                 self.replace_keys(keys, &lockout.started_by, members, now_unix_s)?;
                 self.forget_unconfirmed(&mut lockout, now_unix_s);
+                self.revoke_unconfirmed_declared(&mut lockout, members, now_unix_s);
                 self.mark_exposed(&lockout.member_name, members);
                 let ids = members
                     .iter()

@@ -1,5 +1,5 @@
-//! Replicated state of the cluster CA: roots, issuing CA, join tokens, revocations, the keys of clients, root
-//! rotation, the holders of the cluster key, and the lockout of a stolen host.
+//! Replicated state of the cluster CA: roots, issuing CA, join tokens, revocations, the keys of clients and of declared
+//! users, root rotation, the holders of the cluster key, and the lockout of a stolen host.
 //!
 //! Nothing here parses certificates or generates keys. The member that proposes a change supplies them, with private
 //! keys sealed, together with the current time.
@@ -9,6 +9,7 @@
 mod apply;
 mod client_keys;
 mod cluster_key;
+mod declared_keys;
 mod deleted_users;
 mod ended_access;
 mod garbage_collection;
@@ -29,8 +30,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
-    AdmissionRecord, CaMetadata, ClientKey, ClusterKeyRecord, IssuingCaRecord, JoinToken,
-    KeyCutoff, Lockout, MemberCaStatus, Revocation, RootCaRecord,
+    AdmissionRecord, CaMetadata, ClientKey, ClusterKeyRecord, DeclaredFile, DeclaredKey,
+    IssuingCaRecord, JoinToken, KeyCutoff, Lockout, MemberCaStatus, Revocation, RootCaRecord,
 };
 
 use crate::backend::MetadataWrite;
@@ -39,6 +40,9 @@ use crate::types::MemberId;
 pub use crate::ca_error::CaError;
 pub use client_keys::{APPLICATION_LIFETIME_S, RENEWAL_GRACE_S, RenewalError, access_end, serials};
 pub use cluster_key::KeyStep;
+pub use declared_keys::{
+    NO_EXPIRY_UNIX_S, declared_fingerprint, declared_serial, login_binding, section_serial,
+};
 pub use ended_access::{KeyRejection, revocation};
 pub use join_limits::REPLACEMENTS_FREE;
 pub use join_tokens::TOKEN_LIFETIME_MAX_S;
@@ -80,6 +84,10 @@ pub struct CaState {
     pub revoked_users: BTreeMap<String, Revocation>,
     /// Keys of applications and administrators by their SHA-256, including those whose access has ended recently.
     pub client_keys: BTreeMap<Bytes, ClientKey>,
+    /// The `[users]` sections that each member has last reported.
+    pub declared_files: BTreeMap<MemberId, DeclaredFile>,
+    /// Keys that a file has declared, by user and SHA-256, including those whose section was deleted.
+    declared_keys: BTreeMap<(String, Bytes), DeclaredKey>,
     /// Revocations by date by user name; see `ended_access.rs`.
     date_revocations: BTreeMap<String, KeyCutoff>,
     /// Latest certificate status reported by each member.

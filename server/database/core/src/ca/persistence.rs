@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
-    AdmissionRecord, CaMetadata, ClientKey, JoinToken, KeyCutoff, MemberCaStatus, Revocation,
-    RootCaRecord,
+    AdmissionRecord, CaMetadata, ClientKey, DeclaredFile, DeclaredKey, JoinToken, KeyCutoff,
+    MemberCaStatus, Revocation, RootCaRecord,
 };
 use prost::{DecodeError, Message};
 
@@ -30,6 +30,8 @@ pub(super) enum CaTableKey<'a> {
     ClientKey(&'a Bytes),
     DateRevocation(&'a str),
     MemberStatus(MemberId),
+    DeclaredFile(MemberId),
+    DeclaredKey(&'a DeclaredKey),
 }
 
 impl CaTableKey<'_> {
@@ -45,6 +47,8 @@ impl CaTableKey<'_> {
             Self::ClientKey(digest) => format!("{PREFIX}client-key/{digest:x}"),
             Self::DateRevocation(user) => format!("{PREFIX}cutoff/{user}"),
             Self::MemberStatus(id) => format!("{PREFIX}member/{:016x}", id.0),
+            Self::DeclaredFile(id) => format!("{PREFIX}declared-file/{:016x}", id.0),
+            Self::DeclaredKey(key) => format!("{PREFIX}declared-key/{:x}/{}", key.sha256, key.user),
         }
     }
 
@@ -102,6 +106,15 @@ impl CaState {
                 let row = MemberCaStatus::decode(value)?;
                 self.member_statuses.insert(MemberId(row.member_id), row);
             }
+            "declared-file" => {
+                let row = DeclaredFile::decode(value)?;
+                self.declared_files.insert(MemberId(row.member_id), row);
+            }
+            "declared-key" => {
+                let row = DeclaredKey::decode(value)?;
+                self.declared_keys
+                    .insert((row.user.clone(), row.sha256.clone()), row);
+            }
             "revoked-serial" | "revoked-user" => self.insert_revocation(Revocation::decode(value)?),
             // Revocations have had other table names, and dropping one would restore the access that it ended. The row
             // may also belong to a later version, so it is no error if it does not decode.
@@ -139,6 +152,13 @@ impl CaState {
         writes.extend(keys.map(|(digest, row)| Key::ClientKey(digest).put(row)));
         writes.extend(members.map(|(id, row)| Key::MemberStatus(*id).put(row)));
 
+        let files = self.declared_files.iter();
+        writes.extend(files.map(|(id, row)| Key::DeclaredFile(*id).put(row)));
+        writes.extend(
+            self.declared_keys()
+                .map(|row| Key::DeclaredKey(row).put(row)),
+        );
+
         let serials = self.revoked_serials.iter();
         let users = self.revoked_users.iter();
         writes.extend(serials.map(|(serial, row)| Key::RevokedSerial(serial).put(row)));
@@ -157,6 +177,7 @@ impl CaState {
         let mut next = self.clone();
         next.tokens.clear();
         next.member_statuses.clear();
+        next.forget_declared_files();
 
         // A lockout in progress would remove the new members as unconfirmed. A finished one still has its tasks.
         next.lockout.take_if(|_| self.is_locking_out());

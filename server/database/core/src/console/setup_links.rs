@@ -1,4 +1,4 @@
-//! One-time setup links, which set the first administrator's password or reset a lost one.
+//! One-time setup links, which set the first administrator's password, reset a lost one, or sign in a declared user.
 
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{AuditEvent, SetupLink, SetupLinkCreate, SetupLinkRedeem};
@@ -52,9 +52,17 @@ impl ConsoleTxn<'_> {
             return Err(ConsoleError::Malformed);
         }
 
-        self.check_link_user(&create.user, auth)?;
+        self.check_link_user(&create.user, &create.key_binding, auth)?;
         if create.first_run && auth.has_administrator() {
             return Err(ConsoleError::LinkNotNeeded);
+        }
+
+        // Every declared user can create links, and must not be able to evict those of others.
+        let is_replaced =
+            |link: &&SetupLink| !link.key_binding.is_empty() && link.user == create.user;
+        let replaced = self.console_store.links().find(is_replaced);
+        if let Some(digest) = replaced.map(|link| link.digest.clone()) {
+            self.remove_link(&digest);
         }
 
         while self.console_store.links.len() >= LINKS_MAX {
@@ -72,6 +80,7 @@ impl ConsoleTxn<'_> {
             expires_unix_ms: self.now_ms.saturating_add(lifetime_ms),
             first_run: create.first_run,
             user: create.user.clone(),
+            key_binding: create.key_binding.clone(),
         });
         self.push_event(AuditEvent {
             actor: create.by.clone(),
@@ -109,17 +118,31 @@ impl ConsoleTxn<'_> {
 
     fn check_redeem(&self, redeem: &SetupLinkRedeem, auth: &AuthStore) -> Result<(), ConsoleError> {
         let link = self.console_store.link(&redeem.code, auth, self.now_ms)?;
-        if link.user != redeem.user || !redeem.password_hash.starts_with(b"$2") {
+        let has_valid_hash = if link.key_binding.is_empty() {
+            redeem.password_hash.starts_with(b"$2")
+        } else {
+            redeem.password_hash.is_empty()
+        };
+        if link.user != redeem.user || !has_valid_hash {
             return Err(ConsoleError::Malformed);
         }
         // The user may have been deleted since.
-        self.check_link_user(&redeem.user, auth)
+        self.check_link_user(&redeem.user, &link.key_binding, auth)
     }
 
     /// Checks that a link may set a user's password. This is always allowed for root, which is created if necessary:
     /// anyone who can create links controls the host and must be able to regain access.
-    fn check_link_user(&self, user: &str, auth: &AuthStore) -> Result<(), ConsoleError> {
+    fn check_link_user(
+        &self,
+        user: &str,
+        key_binding: &[u8],
+        auth: &AuthStore,
+    ) -> Result<(), ConsoleError> {
         match auth.user(user) {
+            _ if !key_binding.is_empty() => auth
+                .is_declared(user)
+                .then_some(())
+                .ok_or(ConsoleError::NoUser),
             _ if user == ROOT_USER => Ok(()),
             None => Err(ConsoleError::NoUser),
             Some(user) if user.password.is_empty() => Err(ConsoleError::NoPassword),

@@ -10,7 +10,9 @@
 
 mod decode;
 
-use kvorum_proto::kvorumpb::{AuthOp, Command, FeatureLevelUpdate, auth_op, command::Op};
+use kvorum_proto::kvorumpb::{
+    AuthOp, Command, FeatureLevelUpdate, auth_op, ca_op, command::Op, console_op,
+};
 use prost::Message as _;
 
 pub use crate::types::FeatureLevel;
@@ -172,6 +174,12 @@ pub(crate) fn required_level(command: &Command) -> FeatureLevel {
         Op::Auth(AuthOp {
             op: Some(auth_op::Op::UserSetPassword(_)),
         }) => FeatureLevel::V0_6,
+        Op::Ca(change) if matches!(change.op, Some(ca_op::Op::UsersDeclare(_))) => {
+            FeatureLevel::V0_6
+        }
+        Op::Console(change) if matches!(&change.op, Some(console_op::Op::LinkCreate(link)) if !link.key_binding.is_empty()) => {
+            FeatureLevel::V0_6
+        }
         Op::Put(_)
         | Op::DeleteRange(_)
         | Op::Txn(_)

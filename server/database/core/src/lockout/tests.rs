@@ -3,16 +3,18 @@
 use std::collections::BTreeMap;
 
 use kvorum_proto::kvorumpb::{
-    AuthOp, CaInit, CaOp, CertificateIssued, ClientKey, ClusterKeyUpdate, Command, HostAdmission,
-    IssuingCaRecord, JoinToken, Lockout, LockoutAdvance, MemberCaStatus, MemberChange, MemberOp,
-    NewMember, PresentedKey, ReplacedKeys, Requester, RotationBegin, TokenRole, UserAdd,
-    UserPassword, UserRole, auth_op, ca_op, command, member_op, revocation::Subject,
+    AuthOp, CaInit, CaOp, CertificateIssued, ClientKey, ClusterKeyUpdate, Command, DeclaredAccess,
+    DeclaredFile, FeatureLevelUpdate, HostAdmission, IssuingCaRecord, JoinToken, Lockout,
+    LockoutAdvance, MemberCaStatus, MemberChange, MemberOp, NewMember, PresentedKey, ReplacedKeys,
+    Requester, RotationBegin, TokenRole, UserAdd, UserPassword, UserRole, UserSection,
+    UsersDeclare, auth_op, ca_op, command, member_op, revocation::Subject,
 };
 use kvorum_test_support::{Rng, seeds};
 
 use super::*;
 use crate::backend::RecoveredState;
-use crate::ca::{CaError, KeyStep, LockoutStep, key_fingerprint, revocation};
+use crate::ca::{CaError, KeyStep, LockoutStep, declared_fingerprint, key_fingerprint, revocation};
+use crate::feature_level::FeatureLevel;
 use crate::formation::{DeclaredHost, plan_admission};
 use crate::mvcc::MvccStore;
 use crate::mvcc::tests::EmptyReader;
@@ -316,6 +318,55 @@ impl Cluster {
         });
         machine
     }
+}
+
+#[test]
+fn lockout_overrides_every_file() {
+    let mut cluster = Cluster::new(1);
+    cluster.apply(command::Op::FeatureLevel(FeatureLevelUpdate {
+        level: FeatureLevel::V0_6.0,
+        ..FeatureLevelUpdate::default()
+    }));
+    let declare = |cluster: &mut Cluster, member_id, names: &[&str]| {
+        let section = |name: &&str| UserSection {
+            user: (*name).to_owned(),
+            sha256: format!("{name:32}").into(),
+            access: Some(DeclaredAccess {
+                prefixes: vec!["/".to_owned()],
+                ..DeclaredAccess::default()
+            }),
+        };
+        assert!(cluster.ca(ca_op::Op::UsersDeclare(UsersDeclare {
+            file: Some(DeclaredFile {
+                member_id,
+                sections: names.iter().map(section).collect(),
+            }),
+            added: names.iter().map(|name| (*name).to_owned()).collect(),
+        })));
+    };
+    let shared = ["kept", "no-key", "no-role", "no-user"];
+    declare(&mut cluster, HONEST[0], &shared);
+    declare(&mut cluster, STOLEN, &["kept", "thief"]);
+
+    let (ca, auth) = (cluster.machine.ca(), cluster.machine.auth());
+    let mut confirmed = cluster.access();
+    confirmed.retain(|item| Some(item) != auth.user("no-user").map(user_fingerprint).as_ref());
+    let keys = ca.declared_users().filter(|key| key.user != "no-key");
+    confirmed.extend(keys.map(declared_fingerprint));
+    let roles = auth.roles().filter(|role| role.name != "declared:no-role");
+    confirmed.extend(roles.map(role_fingerprint));
+
+    assert!(cluster.ca(ca_op::Op::LockoutBegin(Lockout {
+        confirmed,
+        ..Lockout::default()
+    })));
+    while cluster.machine.ca().is_locking_out() {
+        cluster.take_step();
+    }
+    declare(&mut cluster, HONEST[1], &[&shared[..], &["thief"]].concat());
+
+    let declared = cluster.machine.ca().declared_users();
+    assert!(declared.map(|key| &key.user).eq(["kept"]));
 }
 
 #[test]

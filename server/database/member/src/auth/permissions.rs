@@ -78,6 +78,15 @@ impl MemberHandle {
         }
     }
 
+    /// Rejects an observer. Under etcd's rules, any user may grant a lease, and renew or revoke one that has no keys.
+    pub(crate) fn reject_observer(&self, caller: &AuthInfo) -> Result<(), Error> {
+        let user = caller.user_name().filter(|_| self.is_checked(caller));
+        if user.is_some_and(|user| self.auth().store().is_only_observer(user)) {
+            return Err(Error::PermissionDenied);
+        }
+        Ok(())
+    }
+
     /// Checks the caller's permissions before a read. Pass the permit to `finish_read` before the result is returned.
     ///
     /// # Errors

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_core::Error;
-use kvorum_core::auth::{AuthInfo, AuthStore, RequiredPermission};
+use kvorum_core::auth::{AuthInfo, AuthStore, OBSERVER_ROLE, RequiredPermission};
 use kvorum_core::command_result::{AuthResult, CommandResult};
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_proto::etcdserverpb as pb;
@@ -29,6 +29,32 @@ impl AuthHandle<'_> {
     /// Fails if the change is invalid, permission is denied, or the cluster is unavailable.
     pub async fn change(self, caller: &AuthInfo, change: auth_op::Op) -> Result<AuthResult, Error> {
         self.handle.check_auth_revision(caller)?;
+        self.store().check_not_reserved(&change)?;
+
+        // Like the root role, it can be granted without being created.
+        if let auth_op::Op::UserGrantRole(grant) = &change
+            && grant.role == OBSERVER_ROLE
+            && self.store().role(OBSERVER_ROLE).is_none()
+        {
+            let role = auth_op::Op::RoleAdd(grant.role.clone());
+            match self.propose_change(caller, role).await {
+                Ok(_) | Err(Error::RoleExists) => {}
+                Err(error) => return Err(error),
+            }
+        }
+
+        self.propose_change(caller, change).await
+    }
+
+    /// Like [`change`](Self::change), also for declared users.
+    ///
+    /// # Errors
+    /// Fails if the change is invalid, permission is denied, or the cluster is unavailable.
+    pub async fn propose_change(
+        self,
+        caller: &AuthInfo,
+        change: auth_op::Op,
+    ) -> Result<AuthResult, Error> {
         let op = Op::Auth(AuthOp { op: Some(change) });
         match self.handle.propose(caller, op).await? {
             CommandResult::Auth(result) => Ok(result),

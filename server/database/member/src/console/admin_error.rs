@@ -82,6 +82,9 @@ impl From<Error> for AdminError {
             Error::Ca(CaError::RequesterRejected | CaError::UserRevoked) => {
                 Self::new(ErrorCode::Forbidden, error.to_string())
             }
+            Error::Ca(CaError::Declared | CaError::ObserverRole) => {
+                Self::conflict(error.to_string())
+            }
             Error::RequestTooLarge
             | Error::TooManyOps
             | Error::StorageShareReached

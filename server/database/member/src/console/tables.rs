@@ -6,11 +6,12 @@ use std::time::Duration;
 use data_encoding::HEXLOWER;
 use kvorum_core::Error;
 use kvorum_core::auth::AuthInfo;
+use kvorum_core::ca::login_binding;
 use kvorum_core::command_result::CommandResult;
 use kvorum_core::console::{ConsoleError, ConsoleStore, SESSION_KEY_BYTES};
 use kvorum_proto::kvorumpb::command::Op as Command;
 use kvorum_proto::kvorumpb::console_op::Op;
-use kvorum_proto::kvorumpb::{AuditEvent, ConsoleOp, SessionKey, SetupLinkCreate};
+use kvorum_proto::kvorumpb::{AuditEvent, ConsoleOp, DeclaredKey, SessionKey, SetupLinkCreate};
 use kvorum_types::Timestamp;
 use sha2::{Digest, Sha256};
 
@@ -125,13 +126,38 @@ impl MemberHandle {
         user: &str,
         by: &str,
     ) -> Result<SetupLink, ConsoleRequestError> {
+        self.create_link(SetupLinkCreate {
+            first_run,
+            user: user.to_owned(),
+            by: by.to_owned(),
+            ..SetupLinkCreate::default()
+        })
+        .await
+    }
+
+    /// Creates a one-time link that signs in the holder of a declared key.
+    ///
+    /// # Errors
+    /// Returns an error if the user is no longer declared, or the cluster is not available.
+    pub async fn create_key_link(
+        &self,
+        key: &DeclaredKey,
+    ) -> Result<SetupLink, ConsoleRequestError> {
+        self.create_link(SetupLinkCreate {
+            user: key.user.clone(),
+            by: key.user.clone(),
+            key_binding: login_binding(key),
+            ..SetupLinkCreate::default()
+        })
+        .await
+    }
+
+    async fn create_link(&self, link: SetupLinkCreate) -> Result<SetupLink, ConsoleRequestError> {
         let code = hex_code(&random::<CODE_BYTES>()?);
         let create = SetupLinkCreate {
             code: digest(code.as_bytes()),
             lifetime_ms: LINK_LIFETIME_MS,
-            first_run,
-            user: user.to_owned(),
-            by: by.to_owned(),
+            ..link
         };
 
         let expires = self.time().now + Duration::from_millis(LINK_LIFETIME_MS.unsigned_abs());

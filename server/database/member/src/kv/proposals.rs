@@ -237,6 +237,7 @@ impl MemberHandle {
         caller: &AuthInfo,
         mut request: pb::LeaseGrantRequest,
     ) -> Result<pb::LeaseGrantResponse, Error> {
+        self.reject_observer(caller)?;
         let reservation = &mut self.shared.memory.own.reserve();
         let op = Op::LeaseGrant(request);
         let _admitted = self.admit(caller, &op, reservation).await?;
@@ -269,6 +270,7 @@ impl MemberHandle {
         caller: &AuthInfo,
         request: pb::LeaseRevokeRequest,
     ) -> Result<pb::LeaseRevokeResponse, Error> {
+        self.reject_observer(caller)?;
         let op = Op::LeaseRevoke(request);
         expect_response!(self, self.propose(caller, op).await?, LeaseRevoke)
     }
@@ -285,6 +287,8 @@ impl MemberHandle {
         client: &Arc<ClientOrigin>,
         request: pb::LeaseKeepAliveRequest,
     ) -> Result<pb::LeaseKeepAliveResponse, Error> {
+        self.reject_observer(caller)?;
+
         // As in etcd, the header is from before the renewal.
         let header = Some(self.header(0));
         let keep_alive = |id| ReplicaRequest::KeepAlive(id, LeaseId(request.id), caller.clone());

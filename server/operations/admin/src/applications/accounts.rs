@@ -57,7 +57,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), AdminError> {
         .any(|reserved| name.eq_ignore_ascii_case(reserved))
     {
         return Err(AdminError::unprocessable(format!(
-            "the name {name} is reserved: name the application after what it does, such as billing"
+            "the name {name} is reserved: choose one that says who or what it is, such as billing"
         )));
     }
 
@@ -65,7 +65,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), AdminError> {
 }
 
 /// Returns the permissions of an application's role, sorted by key.
-pub(super) fn permissions(
+pub(crate) fn permissions(
     keys: &KeyScope,
     is_read_only: bool,
 ) -> Result<Vec<Permission>, AdminError> {

@@ -1,6 +1,6 @@
 //! Status of the cluster CA.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kvorum_admin_api::{
@@ -15,7 +15,10 @@ use kvorum_pki::{Serial, Validity, certificates_to_pem, fingerprint};
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::client_key::IssuedBy;
 use kvorum_proto::kvorumpb::revocation::Subject;
-use kvorum_proto::kvorumpb::{self, ClientKey, JoinToken, KeyRenewal, RootCaRecord, TokenRole};
+use kvorum_proto::kvorumpb::{
+    self, ClientKey, DeclaredAccess, DeclaredKey, DeclaredRole, JoinToken, KeyRenewal,
+    RootCaRecord, TokenRole,
+};
 use kvorum_trust::MemberCa as _;
 use rustls::pki_types::CertificateDer;
 
@@ -136,7 +139,43 @@ fn certificates(ca_state: &CaState, members: &[Member], now: Timestamp) -> Vec<C
     let mut keys: Vec<_> = ca_state.client_keys.values().collect();
     keys.sort_by_key(|key| (&key.user, key.not_after_unix_s));
     let user_certificates = keys.into_iter().map(|key| key_summary(ca_state, key, now));
-    member_certificates.chain(user_certificates).collect()
+
+    let declared = ca_state.declared_keys().filter(|key| {
+        let is_revoked = ca_state.is_declared_key_revoked(key);
+        key.granted.is_some() || (is_revoked && !ca_state.is_section_removed(key))
+    });
+    let declared = declared.map(|key| declared_summary(ca_state, key));
+    member_certificates
+        .chain(user_certificates)
+        .chain(declared)
+        .collect()
+}
+
+/// Lists a declared key like a certificate, so that it can be revoked like one.
+fn declared_summary(ca_state: &CaState, key: &DeclaredKey) -> CertificateSummary {
+    let serial = hex(&ca::declared_serial(&key.sha256));
+    let role = key.granted.as_ref().map(DeclaredAccess::role);
+
+    CertificateSummary {
+        series: serial.clone(),
+        serial,
+        kind: match role {
+            Some(DeclaredRole::Administrator) => CertificateKind::Admin,
+            _ => CertificateKind::Client,
+        },
+        subject: key.user.clone(),
+        not_after_unix_s: ca::NO_EXPIRY_UNIX_S,
+        access_ends_unix_s: ca::NO_EXPIRY_UNIX_S,
+        issued_by: CertificateIssuer::Configuration,
+        key_origin: "its holder".to_owned(),
+        state: if ca_state.is_declared_key_revoked(key) {
+            CertificateState::Revoked
+        } else {
+            CertificateState::Valid
+        },
+        no_renewal: true,
+        ..CertificateSummary::default()
+    }
 }
 
 pub(crate) fn key_summary(
@@ -265,8 +304,13 @@ fn revocations(ca_state: &CaState, certificates: &[CertificateSummary]) -> Vec<R
         })
     };
 
+    // The deletion of a section is undone in the file.
+    let sections: BTreeSet<_> = ca_state.declared_keys().map(ca::section_serial).collect();
+    let is_of_section = |revocation: &kvorumpb::Revocation| matches!(&revocation.subject, Some(Subject::Serial(serial)) if sections.contains(serial));
+
     let stored = ca_state
         .revoked_serials()
+        .filter(|revocation| !is_of_section(revocation))
         .chain(ca_state.revoked_users.values());
     let mut revocations: Vec<_> = stored.filter_map(describe).collect();
     revocations.sort_by_key(|revocation| std::cmp::Reverse(revocation.since_unix_s));

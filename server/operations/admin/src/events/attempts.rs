@@ -16,6 +16,7 @@ pub(super) const fn attempt(operation: Op) -> &'static str {
         Op::UserAdded => "add user",
         Op::UserDeleted => "delete user",
         Op::UserPasswordChanged => "change user password",
+        Op::UserAccessChanged => "change user access",
         Op::RoleAdded => "add role",
         Op::RoleDeleted => "delete role",
         Op::RoleGranted => "grant role",

@@ -26,8 +26,8 @@ use names::Names;
 /// Members notice the same event within this time of each other.
 const OUTAGE_MARGIN_MS: u64 = 4000;
 
-/// Returns all events, newest first. Needs no quorum.
-pub async fn timeline(admin: &Admin) -> Vec<ClusterEvent> {
+/// Returns all events, newest first. Needs no quorum. For an observer, they name no key and no value of a setting.
+pub async fn timeline(admin: &Admin, is_for_observer: bool) -> Vec<ClusterEvent> {
     let (changes, pauses) = changes_and_pauses(admin).await;
     let election = |change: &LeaderChange| ClusterEvent {
         is_part_of_outage: is_in_outage(change.unix_ms, &pauses),
@@ -42,11 +42,15 @@ pub async fn timeline(admin: &Admin) -> Vec<ClusterEvent> {
     let mut deletions = deletions(&console);
     events.extend(console.events(u64::MAX).map(|event| {
         let converted = audit_event(api_event(event), &names, deletions.remove(&event.number));
-        name_rollback(converted, event)
+        if is_for_observer {
+            without_details(converted, event)
+        } else {
+            name_rollback(converted, event)
+        }
     }));
 
     let notifier = admin.process.notifications.notifier();
-    let alerts = |notification| alert_events(notification, &names, &pauses);
+    let alerts = |notification| alert_events(notification, &names, &pauses, is_for_observer);
     events.extend(notifier.view().notifications().rev().flat_map(alerts));
     drop(notifier);
 
@@ -177,6 +181,24 @@ fn name_rollback(mut event: ClusterEvent, recorded: &kvorumpb::AuditEvent) -> Cl
     event
 }
 
+/// Keeps who has done what and when. The object and the error stay only if the event concerns the cluster itself.
+fn without_details(event: ClusterEvent, recorded: &kvorumpb::AuditEvent) -> ClusterEvent {
+    let is_of_cluster = matches!(
+        event.kind,
+        EventKind::Alert | EventKind::Membership | EventKind::Upgrade
+    );
+    if is_of_cluster && recorded.has_succeeded() {
+        return event;
+    }
+
+    ClusterEvent {
+        detail: String::new(),
+        error: event.error.as_ref().map(|_| "failed".to_owned()),
+        deletion: None,
+        ..event
+    }
+}
+
 fn outage_event(pause: &Pause) -> ClusterEvent {
     let outage = &pause.outage;
     let scope = if outage.is_unconfirmed {
@@ -262,7 +284,12 @@ const fn kind_of(operation: AuditOperation) -> EventKind {
 }
 
 /// Returns one event for each check of a notification, with the results of its deliveries.
-fn alert_events(notification: &Notification, names: &Names, pauses: &[Pause]) -> Vec<ClusterEvent> {
+fn alert_events(
+    notification: &Notification,
+    names: &Names,
+    pauses: &[Pause],
+    is_for_observer: bool,
+) -> Vec<ClusterEvent> {
     let mut states = String::new();
     let mut errors = Vec::new();
     for delivery in &notification.deliveries {
@@ -271,10 +298,17 @@ fn alert_events(notification: &Notification, names: &Names, pauses: &[Pause]) ->
             delivery.channel,
             delivery.state.label().to_lowercase()
         );
-        if !delivery.error.is_empty() {
+        if !delivery.error.is_empty() && !is_for_observer {
             errors.push(format!("{}: {}", delivery.channel, delivery.error));
         }
     }
+
+    let detail = |change: &AlertChange| {
+        let names_key = CheckName::from_name(&change.check).is_some_and(CheckName::names_key);
+        let is_hidden = is_for_observer && names_key;
+        let detail = if is_hidden { "" } else { &change.detail };
+        format!("{detail}{states}").trim().to_owned()
+    };
 
     let event = |(index, change): (usize, &AlertChange)| ClusterEvent {
         id: format!("alert-{}-{index}", notification.id),
@@ -289,7 +323,7 @@ fn alert_events(notification: &Notification, names: &Names, pauses: &[Pause]) ->
             (_, CheckSeverity::Advice | CheckSeverity::Unknown) => None,
         },
         title: format!("{}: {}", change.label(), names.apply(&change.headline())),
-        detail: format!("{}{states}", change.detail).trim().to_owned(),
+        detail: detail(change),
         error: (!errors.is_empty()).then(|| errors.join("; ")),
         ..ClusterEvent::default()
     };

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use kvorum_core::ca::declared_serial;
 use kvorum_member::MemberHandle;
 use kvorum_proto::AuditOperation;
 use kvorum_telemetry::member_names;
@@ -22,7 +23,12 @@ pub(super) struct Names {
 impl Names {
     pub(super) fn new(member: &MemberHandle) -> Self {
         let mut holders = BTreeMap::new();
-        for key in member.ca_state().client_keys.values() {
+        let ca_state = member.ca_state();
+        for key in ca_state.declared_keys() {
+            let serial = declared_serial(&key.sha256);
+            holders.insert(format!("{serial:x}"), key.user.clone());
+        }
+        for key in ca_state.client_keys.values() {
             let serials = [&key.id, &key.series, &key.serial].into_iter();
             for serial in serials.chain(&key.earlier_serials) {
                 holders.insert(format!("{serial:x}"), key.user.clone());

@@ -7,13 +7,19 @@ use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::lockout::{AccessGroup, AccessItem, LockoutReview};
 use kvorum_core::MemberId;
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
-use kvorum_core::ca::{CaState, is_lost_with, key_fingerprint, may_be_stolen, was_on_host};
+use kvorum_core::ca::{
+    CaState, declared_fingerprint, declared_serial, is_lost_with, key_fingerprint, may_be_stolen,
+    was_on_host,
+};
 use kvorum_core::lockout::{role_fingerprint, setting_fingerprint, user_fingerprint};
 use kvorum_member::AdminError;
 use kvorum_member::console_tables::digest;
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
-use kvorum_proto::kvorumpb::{AuditEvent, CertificateKind, ClientKey, ClusterSetting, KeyRenewal};
+use kvorum_proto::kvorumpb::{
+    AuditEvent, CertificateKind, ClientKey, ClusterSetting, DeclaredAccess, DeclaredKey,
+    DeclaredRole, KeyRenewal,
+};
 use kvorum_settings::{BACKUP_KEY, SettingTopic, cluster_setting};
 use kvorum_trust::MemberCa as _;
 use kvorum_types::{Timestamp, shell_quote};
@@ -73,6 +79,8 @@ pub async fn review(
         .values()
         .filter(|key| !ca.is_serial_revoked(&key.series));
     items.extend(keys.map(|key| key_item(key, &auth, &members, &stolen, since)));
+    let declared = ca.open_declared_keys();
+    items.extend(declared.map(|key| declared_item(key, &ca, &members, &stolen, since)));
     items.extend(account_items(&auth, &events));
     items.extend(
         console
@@ -250,6 +258,39 @@ fn key_item(
         format!("certificate/{:x}", key.id),
         &key_fingerprint(key),
         format!("for {}, {detail}{doubt}", shell_quote(&key.user)),
+        group,
+        created >= since,
+    );
+    AccessItem {
+        user: Some(key.user.clone()),
+        ..item
+    }
+}
+
+fn declared_item(
+    key: &DeclaredKey,
+    ca: &CaState,
+    members: &[Member],
+    stolen: &StolenHost,
+    since: Timestamp,
+) -> AccessItem {
+    let remaining =
+        |id: MemberId| id.0 != stolen.id && members.iter().any(|member| member.id == id.0);
+    let group = match key.granted.as_ref().map(DeclaredAccess::role) {
+        _ if ca.is_declared_only_by_others(key, remaining) => AccessGroup::Stolen,
+        Some(DeclaredRole::Administrator) => AccessGroup::Administrator,
+        _ => AccessGroup::Account,
+    };
+
+    let created = Timestamp::from_unix_s(key.created_unix_s);
+    let item = item(
+        format!("certificate/{:x}", declared_serial(&key.sha256)),
+        &declared_fingerprint(key),
+        format!(
+            "for {}, key sha256:{:x}, declared {created} in the configuration file",
+            shell_quote(&key.user),
+            key.sha256
+        ),
         group,
         created >= since,
     );

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use kvorum_admin_api::applications::GrantAccessRequest;
 use kvorum_admin_api::{BackupReport, LogPage, LogRequest, SettingReport};
 use kvorum_backup::BackupService;
+use kvorum_proto::kvorumpb::UserSection;
 use tokio::sync::watch;
 
 use crate::process::executable::Executable;
@@ -31,6 +32,15 @@ pub struct DeclaredApplication {
     pub source: String,
 }
 
+/// User that the configuration file declares.
+#[derive(Clone, Debug, PartialEq)]
+pub struct DeclaredUser {
+    /// Its name, key and rights.
+    pub section: UserSection,
+    /// File and line of the section.
+    pub source: String,
+}
+
 /// Group of this host whose members may read an application's key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyGroup {
@@ -47,6 +57,8 @@ pub struct ProcessInfo {
     pub settings: watch::Receiver<Arc<[SettingReport]>>,
     /// Applications of the configuration file.
     pub applications: watch::Receiver<Vec<DeclaredApplication>>,
+    /// Users of the configuration file.
+    pub users: watch::Receiver<Vec<DeclaredUser>>,
     /// Latest results of the health checks.
     pub health: HealthResults,
     /// URL under which browsers reach this member's console; `None` if it has none.

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use kvorum_core::MemberId;
-use kvorum_core::ca::{CaState, key_fingerprint, self_issuer};
+use kvorum_core::ca::{CaState, declared_fingerprint, key_fingerprint, self_issuer};
 use kvorum_core::lockout::{role_fingerprint, setting_fingerprint, user_fingerprint};
 use kvorum_member::SiteState;
 
 /// Returns the fingerprints of what keeps its access in `own`: the members and keys that the CA `locked` has kept, and the
-/// member `this`. The users and roles of `own` must already lack what that lockout has withdrawn.
+/// member `this`. The users, roles and declared keys of `own` must already lack what that lockout has withdrawn.
 pub(crate) fn confirmed_by(locked: &CaState, own: &SiteState, this: MemberId) -> Vec<Bytes> {
     let holders = own.ca.key_holders().iter();
     let kept = holders.filter(|holder| {
@@ -31,6 +31,7 @@ pub(crate) fn confirmed_by(locked: &CaState, own: &SiteState, this: MemberId) ->
 
     let mut confirmed: Vec<_> = keys.map(key_fingerprint).collect();
     confirmed.extend(members.iter().map(|id| own.ca.member_fingerprint(*id)));
+    confirmed.extend(own.ca.open_declared_keys().map(declared_fingerprint));
     confirmed.extend(own.auth.users().map(user_fingerprint));
     confirmed.extend(own.auth.roles().map(role_fingerprint));
     confirmed.extend(settings.map(setting_fingerprint));

@@ -121,6 +121,7 @@ pub(crate) fn describe_keys(first: &CaState, second: &CaState) -> Vec<AccessChan
             user: key.user.clone(),
             issued_unix_s: key.issued_unix_s,
             first_safe_root: first.first_safe_root(),
+            is_declared: false,
         };
         ca.key_rejection(&presented).is_none()
     };

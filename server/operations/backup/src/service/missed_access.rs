@@ -302,7 +302,7 @@ async fn adopt(
     let users = handle.auth().store();
     if let Some(next) = remaining(&users) {
         for step in steps(&users, &next) {
-            handle.auth().change(&caller, step).await?;
+            handle.auth().propose_change(&caller, step).await?;
         }
         changes.extend(describe_users(&users, &next));
         changes.extend(describe_passwords(&users, &next));

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use kvorum_core::ca::{CaState, KeyRejection};
 use kvorum_member::AdminIdentity;
 use kvorum_peer::WallClock;
-use kvorum_pki::{CertificateError, CertificateIdentity, Serial, TrustStore, Validity};
+use kvorum_pki::{
+    CertificateError, CertificateIdentity, PublicKeyDigest, Serial, TrustStore, Validity,
+};
 use kvorum_proto::kvorumpb::PresentedKey;
 use kvorum_types::Timestamp;
 use rustls_pki_types::CertificateDer;
@@ -60,6 +62,9 @@ impl VerifiedClient {
             KeyRejection::Revoked(serial) => CertificateError::Revoked(Serial::from_bytes(&serial)),
             KeyRejection::UserRevoked => CertificateError::UserRevoked(self.key.user.clone()),
             KeyRejection::Unrecorded => CertificateError::AccessEnded,
+            KeyRejection::Undeclared => {
+                CertificateError::NotDeclared(PublicKeyDigest(self.identity.key_sha256))
+            }
         })
     }
 }
@@ -113,6 +118,7 @@ impl ClientCertAuthenticator {
             user: identity.user().unwrap_or_default().to_owned(),
             issued_unix_s: validity.issued().unix_s(),
             first_safe_root,
+            is_declared: identity.is_declared,
         };
 
         Ok(VerifiedClient {

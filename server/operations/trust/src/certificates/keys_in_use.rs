@@ -127,8 +127,10 @@ impl KeysInUse {
         let mut uses = self.0.lock();
         for (digest, used) in uses.iter_mut() {
             // A lockout has dealt with all keys, and has its own list of tasks.
-            used.was_recorded |=
-                ca_state.client_keys.contains_key(&digest[..]) || ca_state.lockout().is_some();
+            used.was_recorded = used.was_recorded
+                || ca_state.client_keys.contains_key(&digest[..])
+                || ca_state.declared_keys().any(|key| key.sha256 == digest[..])
+                || ca_state.lockout().is_some();
         }
 
         let unrecorded = uses.values().filter(|used| {

@@ -16,4 +16,5 @@ pub(crate) mod options;
 pub(crate) mod pki_dir;
 pub(crate) mod renewal;
 pub(crate) mod rotation;
+pub(crate) mod user_sections;
 pub(crate) mod validate;

@@ -13,7 +13,7 @@ const FROM_ETCD: [&str; 6] = ["ctl", "get", "put", "del", "watch", "etcd"];
 
 /// Last words of the commands that do something, or print a file in a standard format. All others report something.
 const ACTIONS: &str = "add admit completions convert-to-etcd create crl delete-prefix demo dismiss download export finalize force-single import init \
-    join man now promote reinstate rejoin relocate remove renew replace reset restore revoke rollback rotate save serve set set-aside set-groups setup \
+    join keygen man now promote reinstate rejoin relocate remove renew replace reset restore revoke rollback rotate save serve set set-aside set-groups setup \
     test unrevoke unset update upgrade version";
 
 /// Words that would make a flag select another operation.

@@ -102,3 +102,34 @@ fn renewal_that_the_record_lacks_counts_only_if_the_key_is_renewed() {
         assert_eq!(verified.is_ok(), is_renewed, "{verified:?}");
     }
 }
+
+#[test]
+fn declared_key_is_its_user_whatever_it_claims_and_never_a_member() {
+    let cluster = cluster();
+    let key = KeyPair::generate().expect("random");
+    let mut store = cluster.trust_store();
+    let digest = PublicKeyDigest::of(&key);
+
+    let own = crate::declared_certificate(&key, "root").expect("signed");
+    let own = crate::certificates_from_pem(own.as_bytes()).expect("valid");
+    let rejected = rejection(&store, &own, CertificatePurpose::Client);
+    assert_eq!(rejected, CertificateError::NotDeclared(digest));
+
+    store.declared_keys.insert(digest.0.to_vec(), record(false));
+    let foreign = super::cluster();
+    let mut chains = vec![own];
+    for subject in [admin("root"), member_subject(1)] {
+        let validity = Validity::from_now(NOW, DAY);
+        let chain = foreign
+            .issuer
+            .sign(key.signing(), &subject, &cluster.domain, validity);
+        chains.push(chain.expect("signed").certificates);
+    }
+
+    for chain in chains {
+        let identity = store.verify_client(&chain, NOW + 2 * DAY);
+        assert_eq!(identity.expect("is declared").kind, record(false).kind);
+        rejection(&store, &chain, CertificatePurpose::Peer);
+        rejection(&store, &chain, CertificatePurpose::Server);
+    }
+}

@@ -1,0 +1,241 @@
+//! Decides what access each declared key has, and keeps its user and role as the members' files declare them.
+//!
+//! A declared user is an ordinary user without a password, marked by the role `declared:NAME`. It exists exactly while its key
+//! has access, because both change in the same log entry. `ca::declared_keys` tracks the files.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kvorum_proto::authpb::{Permission, Role, User, UserAddOptions, permission::Type};
+use kvorum_proto::kvorumpb::{AuditEvent, DeclaredAccess, DeclaredKey, DeclaredRole};
+use kvorum_proto::{AuditOperation, prefix_range_end};
+
+use crate::auth::{AuthStore, OBSERVER_ROLE, ROOT_ROLE, declared_role};
+use crate::backend::MetadataWrite;
+use crate::ca::CaState;
+
+/// Reason why a declared key has no access.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Denial {
+    /// Its section was deleted.
+    Removed,
+    /// An administrator or a lockout has revoked the key or its user.
+    Revoked,
+    /// A user, certificate or token of this name was created otherwise.
+    NameInUse,
+    /// The cluster CA has issued a certificate for this key.
+    KeyInUse,
+    /// The files have another key for this name, or another name for this key.
+    Conflict,
+}
+
+/// Returns the access that the files give to a key.
+///
+/// # Errors
+/// Returns the reason if they give it none.
+pub fn decide(key: &DeclaredKey, ca: &CaState, auth: &AuthStore) -> Result<DeclaredAccess, Denial> {
+    check_usable(key, ca, auth)?;
+
+    let mut rivals = ca
+        .declared_keys()
+        .filter(|other| (other.user == key.user) != (other.sha256 == key.sha256));
+    if rivals.any(|other| check_usable(other, ca, auth).is_ok()) {
+        return Err(Denial::Conflict);
+    }
+
+    let sections = ca.declared_files.values().flat_map(|file| &file.sections);
+    let own = sections.filter(|section| section.user == key.user);
+    let all = own.filter_map(|section| section.access.clone());
+    all.reduce(lesser).ok_or(Denial::Removed)
+}
+
+fn check_usable(key: &DeclaredKey, ca: &CaState, auth: &AuthStore) -> Result<(), Denial> {
+    let is_foreign = auth.user(&key.user).is_some() && !auth.is_declared(&key.user);
+
+    if ca.is_section_removed(key) || ca.declaring_members(key).is_empty() {
+        Err(Denial::Removed)
+    } else if ca.is_declared_key_revoked(key) {
+        Err(Denial::Revoked)
+    } else if is_foreign || ca.has_credentials(&key.user) {
+        Err(Denial::NameInUse)
+    } else if ca.client_keys.contains_key(&key.sha256) {
+        Err(Denial::KeyInUse)
+    } else {
+        Ok(())
+    }
+}
+
+/// Returns the rights that both have.
+fn lesser(first: DeclaredAccess, second: DeclaredAccess) -> DeclaredAccess {
+    match (first.role(), second.role()) {
+        _ if first == second => first,
+        (DeclaredRole::Administrator, _) => second,
+        (_, DeclaredRole::Administrator) => first,
+        // An observer has no prefixes.
+        _ => {
+            let mut prefixes = Vec::new();
+            for (own, other) in [(&first, &second), (&second, &first)] {
+                let is_covered = |prefix: &&String| {
+                    let mut covering = other.prefixes.iter();
+                    covering.any(|shorter| prefix.starts_with(shorter))
+                };
+                prefixes.extend(own.prefixes.iter().filter(is_covered).cloned());
+            }
+            prefixes.sort();
+            prefixes.dedup();
+
+            DeclaredAccess {
+                role: DeclaredRole::Keys.into(),
+                prefixes,
+                is_read_only: first.is_read_only || second.is_read_only,
+            }
+        }
+    }
+}
+
+/// Describes rights, as in "has administrator access".
+#[must_use]
+pub fn describe(access: &DeclaredAccess) -> String {
+    let kind = if access.is_read_only {
+        "read"
+    } else {
+        "read and write"
+    };
+
+    match (access.role(), &access.prefixes[..]) {
+        (DeclaredRole::Administrator, _) => "administrator access".to_owned(),
+        (DeclaredRole::Observer, _) => "observer access".to_owned(),
+        (DeclaredRole::Keys, []) => "access to no key".to_owned(),
+        (DeclaredRole::Keys, [first, ..]) if first.is_empty() => {
+            format!("{kind} access to all keys")
+        }
+        (DeclaredRole::Keys, prefixes) => format!("{kind} access to {}", prefixes.join(", ")),
+    }
+}
+
+/// Returns the user and the role that have exactly these rights.
+fn account(name: &str, access: &DeclaredAccess) -> (User, Role) {
+    let kind = if access.is_read_only {
+        Type::Read
+    } else {
+        Type::Readwrite
+    };
+    let permission = |prefix: &String| {
+        // etcd's notation for the whole keyspace is a range from and to a zero byte.
+        let end = prefix_range_end(prefix.as_bytes());
+        let (key, end) = end.map_or((vec![0], vec![0]), |end| (prefix.clone().into(), end));
+        Permission {
+            perm_type: kind.into(),
+            key: key.into(),
+            range_end: end.into(),
+        }
+    };
+    let role = Role {
+        name: declared_role(name).into(),
+        key_permission: access.prefixes.iter().map(permission).collect(),
+    };
+
+    // Sorted, as in etcd.
+    let mut roles = vec![declared_role(name)];
+    roles.extend(match access.role() {
+        DeclaredRole::Administrator => Some(ROOT_ROLE.to_owned()),
+        DeclaredRole::Observer => Some(OBSERVER_ROLE.to_owned()),
+        DeclaredRole::Keys => None,
+    });
+    let user = User {
+        name: name.to_owned().into(),
+        roles,
+        options: Some(UserAddOptions { no_password: true }),
+        ..User::default()
+    };
+    (user, role)
+}
+
+/// Returns the accounts of the keys that have access.
+fn accounts(ca: &CaState) -> BTreeMap<String, (User, Role)> {
+    let account =
+        |key: &DeclaredKey| Some((key.user.clone(), account(&key.user, key.granted.as_ref()?)));
+    ca.declared_keys().filter_map(account).collect()
+}
+
+/// Returns the keys whose access differs from what the files give them, each with the latter.
+fn due_grants(ca: &CaState, auth: &AuthStore) -> Vec<(DeclaredKey, Option<DeclaredAccess>)> {
+    let due = ca.declared_keys().filter_map(|key| {
+        let access = decide(key, ca, auth).ok();
+        (access != key.granted).then(|| (key.clone(), access))
+    });
+    due.collect()
+}
+
+/// Returns `false` if the next report of a member would change a user, as after the deletion of one that had its name.
+#[must_use]
+pub fn is_settled(ca: &CaState, auth: &AuthStore) -> bool {
+    due_grants(ca, auth).is_empty() && auth.has_declared(&accounts(ca))
+}
+
+/// Changes that [`settle`] has made.
+#[derive(Debug, Default)]
+pub(crate) struct Settled {
+    /// True if users or roles have changed.
+    pub(crate) has_changed_tables: bool,
+    /// Names of the new users.
+    pub(crate) added: Vec<String>,
+    /// One event for each key whose access has changed, without an actor.
+    pub(crate) events: Vec<AuditEvent>,
+}
+
+/// Gives each key the access that the files declare, and creates, changes or deletes its user.
+pub(crate) fn settle(
+    ca: &mut CaState,
+    auth: &mut Arc<AuthStore>,
+    writes: &mut Vec<MetadataWrite>,
+) -> Settled {
+    let mut settled = Settled::default();
+    for (key, access) in due_grants(ca, auth) {
+        settled.events.push(audit_event(&key, access.as_ref()));
+        ca.grant_declared(&key, access, writes);
+    }
+
+    let accounts = accounts(ca);
+    let added = accounts.keys().filter(|name| auth.user(name).is_none());
+    settled.added = added.cloned().collect();
+    settled.has_changed_tables = AuthStore::set_declared(auth, &accounts, writes);
+    settled
+}
+
+fn audit_event(key: &DeclaredKey, access: Option<&DeclaredAccess>) -> AuditEvent {
+    let (operation, rights) = match (&key.granted, access) {
+        (_, None) => (AuditOperation::UserDeleted, "no access".to_owned()),
+        (None, Some(access)) => (AuditOperation::UserAdded, describe(access)),
+        (Some(_), Some(access)) => (AuditOperation::UserAccessChanged, describe(access)),
+    };
+
+    AuditEvent {
+        operation: operation.into(),
+        result: "ok".into(),
+        detail: format!(
+            "{} has {rights} with the key sha256:{:x}",
+            key.user, key.sha256
+        ),
+        ..AuditEvent::default()
+    }
+}
+
+/// Revokes the keys whose user or role a lockout has just withdrawn, because the files would restore those.
+pub(crate) fn lock_out_withdrawn(
+    ca: &mut CaState,
+    auth: &AuthStore,
+    now_unix_s: i64,
+    writes: &mut Vec<MetadataWrite>,
+) {
+    for (name, (user, role)) in accounts(ca) {
+        let is_kept =
+            auth.user(&name) == Some(&user) && auth.role(&declared_role(&name)) == Some(&role);
+        if let Some(key) = ca.declared_user(&name).filter(|_| !is_kept).cloned() {
+            ca.lock_out_declared(&key, now_unix_s, writes);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
