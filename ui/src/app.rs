@@ -131,10 +131,10 @@ fn Shell() -> impl IntoView {
     update_title();
 
     let path = use_location().pathname;
-    let is_root = use_auth().is_root();
+    let rights = use_auth().rights();
     let page = move || {
         let path = path.get();
-        if page_list::find(&path).is_some_and(|info| info.requires_root) && !is_root.get() {
+        if page_list::find(&path).is_some_and(|info| !info.admits(rights.get())) {
             view! { <AccessDenied/> }.into_any()
         } else {
             page(&path)
@@ -156,13 +156,13 @@ fn Shell() -> impl IntoView {
     }
 }
 
-/// Placeholder for a page that requires the root role.
+/// Placeholder for a page that the user lacks the role for.
 #[component]
 fn AccessDenied() -> impl IntoView {
     view! {
         <div class="page">
             <h1 tabindex="-1">"Access denied"</h1>
-            <p class="muted">"This page requires the root role."</p>
+            <p class="muted">"Your roles do not cover this page."</p>
         </div>
     }
 }

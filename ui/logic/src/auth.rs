@@ -20,6 +20,9 @@ pub enum AuthStatus {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rights {
     pub is_root: bool,
+    pub is_observer: bool,
+    /// Whether the user is an observer whose other roles cover no key.
+    pub is_only_observer: bool,
     pub can_read_all: bool,
     /// Whether there are keys that the user may write.
     pub can_write: bool,
@@ -32,12 +35,18 @@ impl Rights {
         match status {
             AuthStatus::Known(SessionState::SignedIn {
                 is_root,
+                is_observer,
                 has_password,
                 readable,
                 writable,
                 ..
             }) => Self {
                 is_root: *is_root,
+                is_observer: *is_observer,
+                is_only_observer: *is_observer
+                    && !is_root
+                    && readable.is_empty()
+                    && writable.is_empty(),
                 can_read_all: *is_root || readable.iter().any(|prefix| prefix.bytes().is_empty()),
                 can_write: *is_root || !writable.is_empty(),
                 has_password: *has_password,
@@ -84,6 +93,7 @@ mod tests {
             writable: Vec::new(),
             user: "ada".into(),
             is_root: true,
+            is_observer: false,
             readable: Vec::new(),
             readable_ranges: Vec::new(),
             has_password: true,

@@ -107,7 +107,16 @@ impl PageInfo {
     pub fn is_open_to(&self, rights: Rights) -> bool {
         // These consist of other clients' key names.
         let needs_all_keys = matches!(self.path, "/watches" | "/clients");
-        (rights.is_root || !self.requires_root) && (rights.can_read_all || !needs_all_keys)
+        self.admits(rights) && (rights.can_read_all || !needs_all_keys)
+    }
+
+    /// Returns `false` if the user lacks the role for this page.
+    pub fn admits(&self, rights: Rights) -> bool {
+        match self.path {
+            "/backups" if rights.is_observer => true,
+            "/keys" | "/keys/changes" | "/leases" => !rights.is_only_observer,
+            _ => rights.is_root || !self.requires_root,
+        }
     }
 
     /// Returns `false` for a page about a situation that the cluster is not in. It then has no tab, and only links and the
@@ -202,6 +211,22 @@ mod tests {
             ["Members", "Upgrade"]
         );
         assert_eq!(tabs(Some(CheckName::Quorum)), ["Members", "Recovery"]);
+    }
+
+    #[test]
+    fn observer_has_the_backups_and_no_page_of_keys() {
+        let rights = Rights {
+            is_observer: true,
+            is_only_observer: true,
+            ..Rights::default()
+        };
+        let open = menu().filter(|(page, ..)| page.is_open_to(rights));
+        assert_eq!(
+            open.map(|(_, label, ..)| label).collect::<Vec<_>>(),
+            [
+                "Overview", "Members", "Metrics", "Events", "Storage", "Backups"
+            ]
+        );
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Setup page, opened by a one-time link. Sets the password of root or another user.
+//! Setup page, opened by a one-time link. Sets the password of root or another user, or signs in a declared user.
 
 use std::cell::RefCell;
 
@@ -104,7 +104,7 @@ pub(crate) fn SetupPage() -> impl IntoView {
         }
         .into_any(),
         SetupLinkState::Valid(link) => view! {
-            <SignedOutLayout title="Set password"><SetupForm code link/></SignedOutLayout>
+            <SignedOutLayout title=if link.is_declared { "Sign in" } else { "Set password" }><SetupForm code link/></SignedOutLayout>
         }
         .into_any(),
     }
@@ -153,6 +153,8 @@ fn SetupForm(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl In
 
     let lead = if link.first_run {
         "The administrator is named root, and has full access in the console and with etcdctl."
+    } else if link.is_declared {
+        "The session ends when this user is removed from the configuration file."
     } else {
         "Setting a new password signs the user out of all sessions."
     };
@@ -160,12 +162,12 @@ fn SetupForm(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl In
         <p class="auth-lead">{lead}</p>
         <form class="form" on:submit=submit>
             <Field id="user" label="User" value=user autocomplete="username" readonly=true/>
-            <NewPassword password confirmation focus=true/>
+            {(!link.is_declared).then(|| view! { <NewPassword password confirmation focus=true/> })}
             {link.first_run.then(|| view! {
                 <Field id="cluster-name" label="Cluster name" value=cluster_name autocomplete="off" optional=true hint="Shown in the console and in alerts, such as store-17."/>
             })}
             <FormError failure/>
-            <SubmitButton label="Save and sign in" busy/>
+            <SubmitButton label=if link.is_declared { "Sign in" } else { "Save and sign in" } busy/>
         </form>
     }
 }

@@ -169,7 +169,7 @@ pub fn find(text: &str, rights: Rights) -> Vec<(String, String)> {
 
     matches.append(&mut by_synonym);
     matches.truncate(MATCHES_MAX);
-    if !text.is_empty() {
+    if !text.is_empty() && !rights.is_only_observer {
         let search = KeysUrl::default().search(text, false);
         matches.push((format!("Search keys for {text}"), search.href()));
         let keys = KeysUrl::default().under(text.as_bytes());
@@ -183,7 +183,10 @@ fn is_permitted(href: &str, rights: Rights) -> bool {
     match href {
         "/keys?edit=1" | "/leases?view=locks" => rights.can_write,
         "/account?password=1" => rights.has_password,
-        _ => true,
+        _ => {
+            let page = page_list::find(href.split('?').next().unwrap_or_default());
+            page.is_none_or(|page| page.admits(rights))
+        }
     }
 }
 
@@ -218,6 +221,7 @@ mod tests {
             can_read_all: is_root,
             can_write: is_root,
             has_password: true,
+            ..Rights::default()
         };
         find(text, rights)
             .into_iter()

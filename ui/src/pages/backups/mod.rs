@@ -51,9 +51,14 @@ pub(crate) fn BackupsPage() -> impl IntoView {
     let status = last_response::status(state);
     let overview = last_response::response(state);
 
+    // An observer only reads this page.
+    let is_root = use_auth().is_root().get_untracked();
     let confirm = ConfirmContext::provide();
     confirm.open_on_query("setup", move || {
-        overview.get().map(|overview| setup::form(overview).into())
+        overview
+            .get()
+            .filter(|_| is_root)
+            .map(|overview| setup::form(overview).into())
     });
 
     let is_configured = select(overview, |overview| {
@@ -64,21 +69,18 @@ pub(crate) fn BackupsPage() -> impl IntoView {
         if is_configured.get() {
             untrack(|| summary(overview, confirm))
         } else {
-            not_configured()
+            not_configured(is_root)
         }
     };
-    let user = use_auth().current_user();
     let failure = RwSignal::new(None);
     let actions = move || {
-        is_configured
-            .get()
-            .then(|| untrack(|| actions(overview, refresh, failure)))
+        (is_root && is_configured.get()).then(|| untrack(|| actions(overview, refresh, failure)))
     };
 
     view! {
         <div class="page backups">
             <PageHeader help="Snapshots and a continuous log of changes, from which any point in time can be restored.">
-                <Show when=move || user.with(Option::is_some)>
+                <Show when=move || is_root>
                     <a href=endpoints::DownloadSnapshot::ROUTE.path class="button" download="" rel="external" title=SNAPSHOT_HINT>"Download snapshot"</a>
                 </Show>
                 {actions}
@@ -117,12 +119,12 @@ fn restore_steps(overview: Overview) -> AnyView {
     .into_any()
 }
 
-fn not_configured() -> AnyView {
+fn not_configured(is_root: bool) -> AnyView {
     view! {
         <div class="notice">
             <h2>"Backups are off"</h2>
             <p>"Choose a directory or an S3 bucket. The cluster then saves a daily snapshot, and every change within seconds."</p>
-            <PrimaryLink label="Set up backups" href=SETUP/>
+            {is_root.then(|| view! { <PrimaryLink label="Set up backups" href=SETUP/> })}
         </div>
     }
     .into_any()

@@ -99,8 +99,10 @@ fn Timeline() -> impl IntoView {
 
     let confirm = ConfirmContext::provide();
     let is_root = use_auth().is_root().get_untracked();
+    let is_observer = use_auth().rights().get_untracked().is_observer;
     // Any other user sees only leader changes.
-    let sees_all_types = is_root || use_auth().current_user().get_untracked().is_none();
+    let sees_all_types =
+        is_root || is_observer || use_auth().current_user().get_untracked().is_none();
     let export = move || {
         endpoints::ExportAuditEvents.url(&AuditQuery {
             text: Some(text.get()),

@@ -59,9 +59,15 @@ pub(super) fn Tiles() -> impl IntoView {
         "/metrics"
     };
 
+    let keys_page = if use_auth().rights().get_untracked().is_only_observer {
+        "/storage"
+    } else {
+        "/keys"
+    };
+
     view! {
         <nav class="tiles" aria-label="Summary">
-            <Tile name="Keys" stat=keys_stat href=link("/keys")>{trend(keys)}</Tile>
+            <Tile name="Keys" stat=keys_stat href=link(keys_page)>{trend(keys)}</Tile>
             <Tile name="Watches" stat=watches_stat href=link(watches_page)>{trend(watchers)}</Tile>
             <Tile name="Leader" stat=leader_stat href=link("/events?kind=leader")><LeaderTerms/></Tile>
             <Tile name="Commit latency" stat=commit_stat href=link("/metrics/latency")>{trend(commit)}</Tile>
