@@ -8,9 +8,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, value_parser};
 use kvorum_admin_api::format::plural;
 use kvorum_backup::{
-    AccessOptions, HostConfig, PreparedRestore, RestoreOptions, RestorePoint, RestoreStep,
-    RestoredAccess, RestoredMember, SiteOptions, SnapshotSource, TimelineId, check_empty,
-    restore_snapshot_file,
+    AccessOptions, HostConfig, PreparedRestore, RestoreContents, RestoreOptions, RestorePoint,
+    RestoreStep, RestoredAccess, RestoredMember, SiteOptions, SnapshotSource, TimelineId,
+    check_empty, restore_snapshot_file,
 };
 use kvorum_core::formation::HostList;
 use kvorum_daemon::backup::first_member;
@@ -20,6 +20,7 @@ use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_settings::BACKUP_TARGET;
 use kvorum_storage::data_dir::IDENTITY;
 use kvorum_types::Timestamp;
+use serde::Serialize;
 
 use crate::backup::setup::read_recovery_key;
 use crate::output::escape::escape_for_terminal;
@@ -82,6 +83,9 @@ pub(crate) struct RestoreArgs {
     /// Only verify the source, and show what would be restored and which access would be withheld
     #[arg(long)]
     dry_run: bool,
+    /// Print the result of --dry-run as JSON
+    #[arg(long, requires = "dry_run")]
+    json: bool,
     /// Amount to add to the revision so that clients detect the restore; 0 preserves the revision, and a snapshot file's
     /// history within the retention
     #[arg(long, value_name = "N", default_value_t = 1_000_000_000)]
@@ -89,6 +93,20 @@ pub(crate) struct RestoreArgs {
     bump_revision: i64,
     #[command(flatten)]
     settings: SettingFlags,
+}
+
+/// Result of `--dry-run --json`.
+#[derive(Serialize)]
+struct DrillReport<'a> {
+    cluster_name: Option<String>,
+    /// The site's folder, or the snapshot file.
+    source: String,
+    timeline: Option<String>,
+    revision: i64,
+    unix_ms: Option<i64>,
+    keys: u64,
+    withheld_access: &'a [String],
+    warnings: Vec<&'a String>,
 }
 
 impl RestoreArgs {
@@ -117,17 +135,21 @@ impl RestoreArgs {
         let prepared = self.prepare(from, recovery_key.as_ref())?;
 
         // A restore into an empty directory leaves nothing behind if it fails, so it need not read the backups twice.
+        let mut verified = None;
         if self.dry_run || self.replace_files {
             set_aside::check_empty_after_move(&current.data_dir)?;
 
             let _progress = Progress::of("verifying the source");
-            prepared.as_ref().map(PreparedRestore::verify).transpose()?;
+            let verify = |prepared: &PreparedRestore| prepared.verify(&current.data_dir);
+            verified = prepared.as_ref().map(verify).transpose()?;
         }
 
         let access = self.access(from, prepared.as_ref(), recovery_key.as_ref(), &current)?;
-        print(&describe_access(&access));
+        self.show(&describe_access(&access));
         if self.dry_run {
-            return Ok("The source is intact. Nothing was restored.\n".to_owned());
+            let file = self.snapshot_source(from, recovery_key.as_ref(), &current);
+            let contents = verified.map_or_else(|| file.contents(&current.data_dir), Ok)?;
+            return self.drill_report(from, prepared.as_ref(), contents, &access);
         }
         ensure!(
             self.replace_files || !current.data_dir.join(IDENTITY).exists(),
@@ -190,6 +212,41 @@ impl RestoreArgs {
         created
     }
 
+    /// Prints text for people, unless the output is JSON.
+    fn show(&self, text: &str) {
+        if !self.json {
+            print(text);
+        }
+    }
+
+    fn drill_report(
+        &self,
+        from: &str,
+        prepared: Option<&PreparedRestore>,
+        contents: RestoreContents,
+        access: &RestoredAccess,
+    ) -> Result<String> {
+        if !self.json {
+            let keys = plural(contents.keys, "key", "keys");
+            return Ok(format!(
+                "The source is intact, and has {keys}. Nothing was restored.\n"
+            ));
+        }
+
+        let warnings = prepared.iter().flat_map(|prepared| &prepared.warnings);
+        let report = DrillReport {
+            cluster_name: contents.cluster_name,
+            source: prepared.map_or_else(|| from.to_owned(), PreparedRestore::folder),
+            timeline: prepared.map(|prepared| prepared.reached.timeline.to_string()),
+            revision: contents.revision,
+            unix_ms: contents.time.map(Timestamp::unix_ms),
+            keys: contents.keys,
+            withheld_access: &access.withheld,
+            warnings: warnings.chain(&access.warnings).collect(),
+        };
+        Ok(serde_json::to_string_pretty(&report)? + "\n")
+    }
+
     /// Checks the flags against the source, and prints what would be restored. Returns `None` for a snapshot file.
     fn prepare(&self, from: &str, key: Option<&RecoveryKey>) -> Result<Option<PreparedRestore>> {
         if is_backup_target(from)? {
@@ -197,7 +254,7 @@ impl RestoreArgs {
                 key.context("specify the file from `kvorum backup setup` with --recovery-key")?;
             let (timeline, point) = (self.timeline, self.point());
             let prepared = PreparedRestore::open_with_warnings(from, key, timeline, point, warn)?;
-            print(&describe_plan(&prepared));
+            self.show(&describe_plan(&prepared));
             return Ok(Some(prepared));
         }
 
@@ -213,7 +270,7 @@ impl RestoreArgs {
             );
         }
 
-        print(&format!(
+        self.show(&format!(
             "Snapshot:  {from}\nLost:      all changes after it was saved\n"
         ));
         Ok(None)
@@ -236,14 +293,24 @@ impl RestoreArgs {
             return Ok(prepared.access(key, options)?);
         }
 
-        let source = SnapshotSource {
+        Ok(self
+            .snapshot_source(from, recovery_key, settings)
+            .access(options)?)
+    }
+
+    fn snapshot_source<'a>(
+        &'a self,
+        from: &'a str,
+        recovery_key: Option<&'a RecoveryKey>,
+        settings: &'a HostSettings,
+    ) -> SnapshotSource<'a> {
+        SnapshotSource {
             file: Path::new(from),
             recovery_key,
             pki_dir: self.pki_dir.as_deref(),
             backup_target: settings.backup.target.as_deref(),
             has_s3_environment: HostConfig::is_s3_in_environment(),
-        };
-        Ok(source.access(options)?)
+        }
     }
 
     fn point(&self) -> RestorePoint {

@@ -46,9 +46,9 @@ pub use offline::{
     remove_other_members, snapshot_hash, snapshot_status, temp_file, verify,
 };
 pub use restore::{
-    AccessOptions, InitialCluster, PreparedRestore, RestoreError, RestoreOptions, RestoreStep,
-    RestoredAccess, RestoredMember, SiteOptions, SnapshotCopy, SnapshotSource, check_empty,
-    check_not_reinstating, parse_initial_cluster, restore, restore_snapshot_file,
+    AccessOptions, InitialCluster, PreparedRestore, RestoreContents, RestoreError, RestoreOptions,
+    RestoreStep, RestoredAccess, RestoredMember, SiteOptions, SnapshotCopy, SnapshotSource,
+    check_empty, check_not_reinstating, parse_initial_cluster, restore, restore_snapshot_file,
 };
 pub use service::{
     BackupConfig, BackupError, BackupService, Backups, CheckError, HostConfig, InvalidSetting,

@@ -236,13 +236,6 @@ impl Site {
             .await
     }
 
-    /// Reads and authenticates a snapshot without storing it.
-    pub(crate) async fn verify_snapshot(&self, entry: Entry) -> Result<(), TargetError> {
-        self.folder
-            .download(entry.content(), entry.digest, &self.readers, None)
-            .await
-    }
-
     /// Returns the end of a branch of the timeline `id` that has other data. A branch that only repeats its changes, as a
     /// former leader writes it, does not count.
     pub(crate) async fn find_fork(&self, id: TimelineId) -> Option<RestorablePoint> {

@@ -372,7 +372,7 @@ fn tables(
 ) -> Result<SnapshotTables, SnapshotError> {
     let mut machine = StateMachine::new(state_machine_options(&shared.options));
     machine.restore_tables(restored);
-    let mut native_rows = native_rows(machine.ca(), machine.console());
+    let mut native_rows = native_rows(shared, machine.ca(), machine.console());
     native_rows.extend(envelope_row(shared));
 
     Ok(SnapshotTables {

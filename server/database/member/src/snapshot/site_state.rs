@@ -10,6 +10,9 @@ use kvorum_core::membership::ClusterMembership;
 use kvorum_pki::age_keys::PublicKey;
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_pki::seal::ClusterKey;
+use kvorum_proto::kvorumpb::ClusterSetting;
+use kvorum_proto::kvorumpb::cluster_setting::Value;
+use kvorum_settings::CLUSTER_NAME;
 
 use crate::handle::{MaintenanceHandle, MemberHandle};
 use crate::state::MemberState;
@@ -87,10 +90,25 @@ fn rows(writes: Vec<MetadataWrite>) -> impl Iterator<Item = (String, Bytes)> {
 }
 
 /// Returns the rows that etcd's format has no place for. All secrets in them are encrypted.
-pub(super) fn native_rows(ca: &CaState, console: &ConsoleStore) -> StateRows {
+pub(super) fn native_rows(shared: &MemberState, ca: &CaState, console: &ConsoleStore) -> StateRows {
+    // People know the cluster by the name in its hosts' configuration, which a restore may no longer have.
+    let mut settings = (**console.settings()).clone();
+    let view = shared.settings.view();
+    if let Some(name) = view
+        .get(CLUSTER_NAME)
+        .filter(|_| view.is_local(CLUSTER_NAME))
+    {
+        let setting = ClusterSetting {
+            name: CLUSTER_NAME.to_owned(),
+            value: Some(Value::Text(name)),
+            ..ClusterSetting::default()
+        };
+        settings.insert(CLUSTER_NAME.to_owned(), setting);
+    }
+
     let mut writes = ca.for_restored_cluster().to_metadata_writes();
     writes.extend(ConsoleStore::initial_writes(
-        console.settings().values(),
+        settings.values(),
         console.record(SITE_RECORD),
     ));
     rows(writes).collect()
@@ -127,7 +145,11 @@ impl MaintenanceHandle<'_> {
     /// rows.
     #[must_use]
     pub fn state_rows(self) -> StateRows {
-        let mut all = native_rows(&self.handle.ca_state(), &self.handle.console());
+        let mut all = native_rows(
+            &self.handle.shared,
+            &self.handle.ca_state(),
+            &self.handle.console(),
+        );
         all.extend(rows(self.handle.auth().store().to_metadata_writes()));
 
         if self.handle.feature_level().level >= FeatureLevel::V0_6 {

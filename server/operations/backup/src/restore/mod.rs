@@ -4,6 +4,7 @@
 //! `access_control` decides on its users and its CA.
 
 mod access_control;
+mod contents;
 mod error;
 mod initial_cluster;
 mod latest_access;
@@ -18,6 +19,7 @@ mod squashed_root;
 mod time_check;
 
 pub use access_control::{AccessOptions, RestoredAccess};
+pub use contents::RestoreContents;
 pub use error::RestoreError;
 pub use initial_cluster::{InitialCluster, parse_initial_cluster};
 pub use options::{RestoreOptions, SiteOptions};

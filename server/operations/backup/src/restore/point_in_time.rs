@@ -1,12 +1,14 @@
 //! Point-in-time restore from a backup target. It gives a state that one timeline had, or fails.
 
-use kvorum_core::ca::default_cluster_name;
+use std::path::Path;
+
 use kvorum_member::{SiteState, StateRows};
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
 use tokio::runtime::Runtime;
 
 use super::access_control::{AccessOptions, AccessSources, LatestAccess, RestoredAccess};
+use super::contents::{LiveKeys, RestoreContents, cluster_name};
 use super::error::{RestoreError, explain};
 use super::live_leases::{LiveLeases, state_after};
 use super::options::RestoreOptions;
@@ -201,11 +203,12 @@ impl PreparedRestore {
         Ok(RestoredAccess::new(sources, options))
     }
 
-    /// Reads every file that [`Self::run`] needs, and writes nothing.
+    /// Reads every file that [`Self::run`] needs, and returns what it would restore. Writes only a temporary copy of the
+    /// snapshot, near `data_dir`.
     ///
     /// # Errors
     /// Fails as the restore would if a file is missing, corrupt or altered.
-    pub fn verify(&self) -> Result<(), RestoreError> {
+    pub fn verify(&self, data_dir: &Path) -> Result<RestoreContents, RestoreError> {
         let Self {
             runtime,
             site,
@@ -213,13 +216,30 @@ impl PreparedRestore {
             ..
         } = self;
 
-        let snapshot = runtime.block_on(site.verify_snapshot(plan.snapshot));
-        snapshot.map_err(|error| explain(site, plan.snapshot, error))?;
+        let copy = UnlinkedFile::near(data_dir)?;
+        let copied = runtime.block_on(site.snapshot(plan.snapshot, &copy.path()));
+        copied.map_err(|error| explain(site, plan.snapshot, error))?;
+        let (mut keys, _) = LiveKeys::of_snapshot(&copy.path())?;
+
+        let revisions = plan.snapshot.revision + 1..=self.reached.revision;
         for file in &plan.changes {
             let changes = runtime.block_on(site.changes(*file));
-            changes.map_err(|error| explain(site, *file, error))?;
+            for record in changes
+                .map_err(|error| explain(site, *file, error))?
+                .records
+            {
+                if revisions.contains(&record.revision.main) {
+                    keys.apply(&record);
+                }
+            }
         }
-        Ok(())
+
+        Ok(RestoreContents {
+            cluster_name: self.cluster_name(),
+            revision: self.reached.revision,
+            time: Some(self.reached.time),
+            keys: keys.count(),
+        })
     }
 
     /// Returns the change logs of the plan, in their order.
@@ -359,15 +379,6 @@ async fn find_site(target: &BackupTarget, key: &RecoveryKey) -> Result<Site, Res
         Some(site) => Ok(site),
         None if has_others => Err(RestoreError::WrongKey(location)),
         None => Err(RestoreError::NoBackups(location)),
-    }
-}
-
-/// Returns the stored name of a cluster, or else the default that follows from its CA.
-fn cluster_name(state: &SiteState) -> Option<String> {
-    let stored = state.console.settings().get(kvorum_settings::CLUSTER_NAME);
-    match stored.and_then(|row| row.value.clone()) {
-        Some(Value::Text(name)) => Some(name),
-        _ => default_cluster_name(state.ca.trust_domain()),
     }
 }
 

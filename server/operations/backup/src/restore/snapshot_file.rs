@@ -13,6 +13,7 @@ use kvorum_proto::kvorumpb::cluster_setting::Value;
 use kvorum_settings::BACKUP_TARGET;
 
 use super::access_control::{AccessOptions, AccessSources, LatestAccess, RestoredAccess};
+use super::contents::{LiveKeys, RestoreContents};
 use super::error::RestoreError;
 use super::options::RestoreOptions;
 use super::site_state::{cluster_key, read_site_state};
@@ -22,7 +23,7 @@ use super::{latest_access, squashed_root};
 use crate::access::is_same_site;
 use crate::backup_target::S3;
 use crate::format::{DecryptionKeys, decode_snapshot};
-use crate::offline::{open, rejected};
+use crate::offline::{OfflineError, open, rejected};
 use crate::site::Site;
 
 /// Start of an encrypted file.
@@ -66,13 +67,7 @@ impl SnapshotSource<'_> {
     /// # Errors
     /// Fails if the file is not a complete snapshot, or if the key does not open it.
     pub fn access(&self, options: AccessOptions<'_>) -> Result<RestoredAccess, RestoreError> {
-        let chosen = if is_encrypted(self.file)? {
-            let mut copy = UnlinkedFile::near(options.data_dir)?;
-            decrypt(self.file, self.recovery_key, &mut copy.file)?;
-            read_site_state(&copy.path())?
-        } else {
-            read_site_state(self.file)?
-        };
+        let chosen = self.read_decrypted(options.data_dir, read_site_state)?;
         let mut sources = AccessSources {
             cluster_key: cluster_key(&chosen, self.recovery_key, self.pki_dir)?,
             site: chosen.clone(),
@@ -101,6 +96,26 @@ impl SnapshotSource<'_> {
         let mut access = RestoredAccess::new(sources, options);
         access.warnings.extend(warnings);
         Ok(access)
+    }
+
+    /// Reads all of the file, and returns what it would restore. An encrypted one is decrypted near `data_dir`.
+    pub fn contents(&self, data_dir: &Path) -> Result<RestoreContents, RestoreError> {
+        let (_, contents) = self.read_decrypted(data_dir, LiveKeys::of_snapshot)?;
+        Ok(contents)
+    }
+
+    fn read_decrypted<T>(
+        &self,
+        data_dir: &Path,
+        read: fn(&Path) -> Result<T, OfflineError>,
+    ) -> Result<T, RestoreError> {
+        if !is_encrypted(self.file)? {
+            return Ok(read(self.file)?);
+        }
+
+        let mut copy = UnlinkedFile::near(data_dir)?;
+        decrypt(self.file, self.recovery_key, &mut copy.file)?;
+        Ok(read(&copy.path())?)
     }
 
     /// Returns the latest access in the backups of the snapshot's site, if it has any and they respond.
