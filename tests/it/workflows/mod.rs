@@ -8,6 +8,7 @@ mod demo;
 mod examples;
 mod instances;
 mod recovery;
+mod restore_drill;
 mod rolling_upgrade;
 mod safeguards;
 mod saved_files;

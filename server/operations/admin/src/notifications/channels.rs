@@ -50,10 +50,8 @@ pub fn list(admin: &Admin) -> Result<NotificationsResponse, AdminError> {
 pub(crate) fn health_checks(admin: &Admin) -> Vec<HealthCheck> {
     let settings = admin.member.settings().view();
     match context::channels(&settings) {
-        Ok(channels) if !settings.is_restore_drill() => {
-            delivery_checks(&channels, &history(admin), Timestamp::now())
-        }
-        _ => Vec::new(),
+        Ok(channels) => delivery_checks(&channels, &history(admin), Timestamp::now()),
+        Err(_) => Vec::new(),
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kvorum_admin_api::health::HealthCheck;
+use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck};
 use kvorum_member::settings::SettingsError;
 use kvorum_notify::{Attempt, Channels, EndedOutage, Ledger, Observation, Outcome, Role, deliver};
 use kvorum_settings::{NOTIFICATION_CHANNELS, SettingTopic};
@@ -113,13 +113,7 @@ impl Service {
     /// Reads the channels from the settings. If they are invalid, the old ones stay.
     fn load_channels(&mut self) {
         let settings = self.admin.member.settings();
-        let view = settings.view();
-        // A drill must not alert the people who run the original.
-        let channels = if view.is_restore_drill() {
-            Ok(Channels::default())
-        } else {
-            context::channels(&view)
-        };
+        let channels = context::channels(&settings.view());
         let failure = channels.as_ref().err().map(ToString::to_string);
         settings.report_failure(NOTIFICATION_CHANNELS, failure);
         let Ok(channels) = channels else { return };
@@ -282,7 +276,16 @@ impl Service {
             .iter()
             .map(|channel| channel.name.clone())
             .collect();
-        let checks = self.checks.borrow();
+
+        // A drill must not alert the people who run the original. It only tells them that it saves no backups.
+        let is_drill = member.settings().view().is_restore_drill();
+        let mut checks = self.checks.borrow().clone();
+        for check in &mut checks {
+            if is_drill && check.name != CheckName::RestoreDrill {
+                check.severity = CheckSeverity::Unknown;
+            }
+        }
+        let ended = if is_drill { &[] } else { ended };
 
         let seen = Observation {
             now_ms: self.now_ms(),
