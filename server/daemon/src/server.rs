@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_admin::queries::ClusterQueries;
 use kvorum_admin::{Executable, HealthResults, Notifications, ProcessInfo};
 use kvorum_admin_api::endpoints::{CreateSetupLink, KEY_COMMAND_ROUTES};
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
@@ -320,7 +321,8 @@ fn start_backups(
     let handle = member
         .spawn_handle()
         .map_err(|error| system_error("start a thread", &error))?;
-    Ok((Some(service.start(handle)), service))
+    let backups = service.start(handle, ClusterQueries::read_peer_spool);
+    Ok((Some(backups), service))
 }
 
 /// `initial-cluster` applies only to an empty data directory, so adding hosts to it does not grow a cluster of one.

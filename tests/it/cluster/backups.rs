@@ -76,7 +76,7 @@ async fn restores_random_revisions_under_load() {
             _ => {}
         }
 
-        disrupt(&mut cluster, &target, round % DISRUPTION_KINDS, &mut random).await;
+        disrupt(&mut cluster, round % DISRUPTION_KINDS, &mut random).await;
     }
 
     load.stop().await;
@@ -108,14 +108,12 @@ async fn sample(cluster: &Cluster) -> Sample {
     (found.header.expect("a header").revision, found.kvs)
 }
 
-async fn disrupt(cluster: &mut Cluster, target: &Path, kind: u64, random: &mut Rng) {
+async fn disrupt(cluster: &mut Cluster, kind: u64, random: &mut Rng) {
     let leader = cluster.leader().await;
     let other = (leader + 1 + random.u64(..2) as usize) % 3;
     match kind {
         0 => {
             let (revision, _) = sample(cluster).await;
-            // A new leader may compact before it backs up, which would lose changes that its predecessor had not saved.
-            wait_until_saved(cluster, target, revision).await;
             let compact = pb::CompactionRequest {
                 revision,
                 physical: random.u64(..2) == 0,
@@ -193,7 +191,12 @@ fn assert_decrypts_with_age(keys: &BackupKeys, target: &Path) {
 }
 
 /// Restores a revision, starts a member from it, and returns its keys.
-async fn restore(dir: &TestDir, keys: &BackupKeys, target: &Path, revision: i64) -> Vec<KeyValue> {
+pub(super) async fn restore(
+    dir: &TestDir,
+    keys: &BackupKeys,
+    target: &Path,
+    revision: i64,
+) -> Vec<KeyValue> {
     let mut member = Member::plain(dir).in_dir(dir.path().join(format!("restored-{revision}")));
     let restored = Command::new(kvorum_bin())
         .args(["restore", "--name", "default", "--bump-revision", "0"])
@@ -271,9 +274,6 @@ async fn new_leader_does_not_write_to_a_bare_mount_point() {
     let flag = format!("--backup-target={}", target.display());
     let key = BackupKeys::new(&dir).member_flag();
     let mut cluster = Cluster::start_with("unmounted", 3, &[&flag, &key]);
-    for member in &cluster.members {
-        until(|| fs::metadata(member.data_dir.join("backup/folder")));
-    }
 
     // The leader must not be in the middle of a write, which would create the folder again.
     let leader = cluster.wait_for_stable_leader().await;

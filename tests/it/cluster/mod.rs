@@ -7,6 +7,7 @@
 //!
 //! `KVORUM_TEST_CLUSTER_OF=etcd` runs the same tests against etcd.
 
+mod backup_gaps;
 mod backups;
 mod catch_up;
 mod checker_selftest;

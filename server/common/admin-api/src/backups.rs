@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::settings::SettingChanges;
-use crate::{ByteString, Secret};
+use crate::{ByteString, Secret, format};
 
 /// Backup status, reported by the member that takes the backups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +46,9 @@ pub struct BackupReport {
     /// Set while expired backups cannot be deleted. New backups are saved nevertheless.
     #[serde(default)]
     pub prune_failure: Option<PruneFailure>,
+    /// The last loss, for a day after it was noticed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recent_loss: Option<LostPeriod>,
 }
 
 /// Failure to delete the backups that are past retention.
@@ -169,6 +172,42 @@ pub struct BackupInventory {
     /// ID of the timeline that the cluster is writing; `None` while the backups are paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeline: Option<String>,
+    /// Periods within the retention that the backups should have, but that cannot be restored, newest first.
+    #[serde(default)]
+    pub lost: Vec<LostPeriod>,
+    /// ID of the cluster that has saved the newest period, in hexadecimal; `None` if it is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<String>,
+}
+
+/// Revisions whose files are missing from the target, or were never saved. Both ends are inclusive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct LostPeriod {
+    /// First revision.
+    pub from_revision: i64,
+    /// Start of the period, in Unix milliseconds.
+    pub from_unix_ms: i64,
+    /// Last revision.
+    pub to_revision: i64,
+    /// End of the period, in Unix milliseconds.
+    pub to_unix_ms: i64,
+    /// Time at which the loss was noticed, in Unix milliseconds.
+    pub noticed_unix_ms: i64,
+}
+
+impl LostPeriod {
+    /// Returns the times and the revisions as text.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        format!(
+            "{} to {} (revisions {} to {})",
+            format::moment(self.from_unix_ms),
+            format::moment(self.to_unix_ms),
+            self.from_revision,
+            self.to_revision
+        )
+    }
 }
 
 /// Period without gaps in the backups. Both ends are inclusive.

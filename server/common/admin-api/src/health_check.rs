@@ -150,6 +150,8 @@ checks! {
     StuckWatcher "stuck-watcher": MemberWindow;
     /// Backups are configured, but there is no recent one.
     StaleBackups "stale-backups": Quorum;
+    /// A period of the backups cannot be restored, and that was noticed within the last day.
+    BackupGap "backup-gap": Quorum;
     /// Notifications do not reach a channel, or one of its recipients. The subject is the channel.
     NotificationDelivery "notification-delivery": Quorum;
     /// Expired backups cannot be deleted. Only advice once it is dismissed.
@@ -160,7 +162,7 @@ checks! {
     SettingNotApplied "setting-not-applied": Member;
     /// A member could not set up an application as its configuration file declares it.
     ApplicationSetup "application-setup": Member;
-    /// Backups are not configured.
+    /// Backups are not configured. A warning after a takeover from etcd, until it is dismissed.
     NoBackups "no-backups": Quorum, Dismissible;
     /// The backups are on the same disk as the data.
     BackupDisk "backup-disk": Cluster, Dismissible;

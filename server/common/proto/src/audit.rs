@@ -112,6 +112,7 @@ operations! {
     BackupRequested "backup requested",
     BackupOpened "backup opened",
     BackupDownloaded "backup downloaded",
+    BackupGapFound "backup gap found",
     KeysRestoredFromBackup "keys restored from backup",
 
     // Keys, leases and watches

@@ -1,7 +1,7 @@
 //! Status of the backups, their target, and the snapshots.
 
 use kvorum_admin_api::backups::{
-    BackupInventory, BackupOverview, BackupSnapshot, OpenBackupRequest, RestorableRange,
+    BackupInventory, BackupOverview, BackupSnapshot, LostPeriod, OpenBackupRequest, RestorableRange,
 };
 use kvorum_admin_api::{endpoints, format};
 use kvorum_settings::{
@@ -28,7 +28,8 @@ pub(super) fn inventory(overview: &BackupOverview) -> Option<&BackupInventory> {
 /// Label, value and note of each tile.
 fn tile_texts(overview: &BackupOverview, now_ms: u64) -> [(&'static str, String, String); 4] {
     let unknown = || ("–".to_owned(), String::new());
-    let range = inventory(overview).and_then(|inventory| inventory.ranges.first());
+    let ranges = inventory(overview).map_or(&[][..], |inventory| &inventory.ranges);
+    let range = ranges.first();
     let moment = |unix_ms, revision| {
         let (day, time) = day_and_time(unix_ms);
         let is_today = day == day_and_time(now_ms.cast_signed()).0;
@@ -42,9 +43,13 @@ fn tile_texts(overview: &BackupOverview, now_ms: u64) -> [(&'static str, String,
             format!("{note}, revision {}", format::signed(revision)),
         )
     };
-    let from = range.map_or_else(unknown, |range| {
+    let oldest = ranges.iter().min_by_key(|range| range.from_unix_ms);
+    let mut from = oldest.map_or_else(unknown, |range| {
         moment(range.from_unix_ms, range.from_revision)
     });
+    if ranges.len() > 1 {
+        from.1 = format!("{}, in {} periods", from.1, ranges.len());
+    }
     let mut to = range.map_or_else(unknown, |range| moment(range.to_unix_ms, range.to_revision));
     if range.is_some() && inventory(overview).is_some_and(|inventory| inventory.is_last_known) {
         to.1.push_str(" (last known)");
@@ -225,22 +230,24 @@ fn tables(known: Option<&BackupInventory>) -> Vec<DataTable> {
             )
             .to_owned(),
     };
-    if inventory.ranges.len() < 2 {
+    if inventory.ranges.len() < 2 && inventory.lost.is_empty() {
         return vec![snapshots];
     }
 
-    let timelines = DataTable {
-        title: "Timelines".to_owned(),
+    let mut rows: Vec<_> = inventory.ranges.iter().map(range_row).collect();
+    rows.extend(inventory.lost.iter().map(lost_row));
+    let periods = DataTable {
+        title: "Periods".to_owned(),
         notes: vec![
             "A timeline is an unbroken history of changes. A new one starts after a restore, a recovery, a reverted \
              disk, a gap in the backups or a new recovery key"
                 .to_owned(),
         ],
         columns: &["Timeline", "From", "To", "Revisions", "Keys"],
-        rows: inventory.ranges.iter().map(range_row).collect(),
+        rows,
         empty: String::new(),
     };
-    vec![timelines, snapshots]
+    vec![periods, snapshots]
 }
 
 fn browse_link(timeline: &str, revision: i64) -> (String, String) {
@@ -272,6 +279,21 @@ fn snapshot_row(snapshot: &BackupSnapshot) -> TableRow {
                 vec![browse_link(&snapshot.timeline, snapshot.revision), download],
                 String::new(),
             ),
+        ],
+        actions: Vec::new(),
+    }
+}
+
+fn lost_row(period: &LostPeriod) -> TableRow {
+    let revisions = [period.from_revision, period.to_revision].map(format::signed);
+    TableRow {
+        id: format!("lost {}", period.from_revision),
+        cells: vec![
+            Cell::Badge("critical", "Lost".to_owned(), String::new()),
+            Cell::Time(period.from_unix_ms.unsigned_abs()),
+            Cell::Time(period.to_unix_ms.unsigned_abs()),
+            Cell::text(revisions.join(" to ")).sorted_by(period.from_revision as f64),
+            Cell::text(String::new()),
         ],
         actions: Vec::new(),
     }

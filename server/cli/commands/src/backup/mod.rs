@@ -132,6 +132,9 @@ fn list(client: &AdminClient, json: JsonFlag) -> Result<String> {
             range.timeline
         )?;
     }
+    for period in &inventory.lost {
+        writeln!(text, "Lost:       {}", period.describe())?;
+    }
 
     let rows = inventory.snapshots.iter().map(|snapshot| {
         [

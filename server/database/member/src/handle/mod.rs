@@ -423,6 +423,7 @@ impl MaintenanceHandle<'_> {
     }
 
     /// Prevents compaction from removing changes at or after revision `from`, until the next call. 0 releases the hold.
+    /// It applies while `backup-target` is set, and to all changes before the first call.
     pub fn keep_changes(self, from: i64) {
         self.handle.shared.store.compactions().keep_from(from);
     }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use kvorum_core::backend::{BackendError, Record};
 use kvorum_core::mvcc::{CompactionCursor, FlushPlan};
 use kvorum_core::{Index, Revision};
+use kvorum_settings::BACKUP_TARGET;
 use kvorum_storage::{
     DataDir, DataDirError, SegmentRecycler, StorageError, StoredIdentity, StoredMember,
 };
@@ -441,7 +442,8 @@ impl StoreThread {
         if self.compacting.is_none() {
             let compactions = self.shared.store.compactions();
             let may_begin = |at: &mut i64| {
-                !self.transfer_wait.delays(&self.shared, *at) && compactions.begin_removal(*at)
+                !self.transfer_wait.delays(&self.shared, *at)
+                    && compactions.begin_removal(*at, has_backups(&self.shared))
             };
             if let Some(at) = self.ready_compaction.take_if(may_begin) {
                 self.compacting = Some((CompactionCursor::new(at), Instant::now()));
@@ -501,6 +503,13 @@ impl StoreThread {
         }
         Ok(freed)
     }
+}
+
+/// Returns `true` if this member keeps changes for the backups. An arbiter runs no backup service.
+fn has_backups(shared: &MemberState) -> bool {
+    let own = shared.identity.member_id;
+    let has_target = shared.settings.view().get(BACKUP_TARGET).is_some();
+    has_target && !shared.replicated.view().arbiters.contains(&own)
 }
 
 fn set_flush_limit(shared: &MemberState, bytes: u64) {

@@ -67,6 +67,7 @@ pub(super) const fn attempt(operation: Op) -> &'static str {
         Op::BackupRequested => "request backup",
         Op::BackupOpened => "open backup",
         Op::BackupDownloaded => "download backup",
+        Op::BackupGapFound => "check backups",
         Op::KeysRestoredFromBackup => "restore keys from backup",
         Op::KeyCreated => "create key",
         Op::KeyChanged => "change key",

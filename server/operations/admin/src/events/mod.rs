@@ -258,7 +258,7 @@ const fn kind_of(operation: AuditOperation) -> EventKind {
     use AuditOperation as Op;
 
     match operation {
-        Op::AlarmRaised | Op::AlarmCleared => EventKind::Alert,
+        Op::AlarmRaised | Op::AlarmCleared | Op::BackupGapFound => EventKind::Alert,
         Op::MemberAdded
         | Op::MemberJoined
         | Op::HostAdmitted

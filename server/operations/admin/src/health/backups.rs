@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Warning};
-use kvorum_admin_api::health::{CheckName, HealthCheck};
+use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck};
 use kvorum_admin_api::{BackupReport, format};
 use kvorum_types::Timestamp;
 
@@ -14,7 +14,7 @@ use super::tracker::link;
 /// snapshot after a long downtime.
 const GRACE: Duration = Duration::from_mins(5);
 
-/// Evaluator of `stale-backups`, `backup-pruning`, `no-backups`, `backup-disk` and `restore-drill`.
+/// Evaluator of `stale-backups`, `backup-gap`, `backup-pruning`, `no-backups`, `backup-disk` and `restore-drill`.
 #[derive(Debug, Default)]
 pub(super) struct BackupChecks {
     /// Time for which the backups were seen failing since they last worked. An unknown state neither adds to it nor
@@ -32,6 +32,46 @@ fn best_report<'a>(input: &'a ClusterInput<'_>) -> Option<&'a BackupReport> {
     reports.max_by_key(|report| (!report.is_paused, report.verified_unix_ms))
 }
 
+/// Returns the severity of a warning that can be dismissed. Only advice can be hidden, so a dismissal turns it into that.
+fn unless_dismissed(input: &ClusterInput<'_>, name: CheckName) -> CheckSeverity {
+    let is_dismissed = input.dismissed.iter().any(|other| other == name.as_str());
+    if is_dismissed { Advice } else { Warning }
+}
+
+fn backup_gap(input: &ClusterInput<'_>) -> Option<HealthCheck> {
+    let name = CheckName::BackupGap;
+    let Some(report) = best_report(input).filter(|report| report.folder.is_some()) else {
+        return Some(HealthCheck::unknown(name));
+    };
+    let loss = report.recent_loss?;
+
+    let detail = format!(
+        "The period from {} cannot be restored: its files are missing from {}, or its changes were never saved. `kvorum \
+         backup list` shows what can be restored.",
+        loss.describe(),
+        report.target
+    );
+    let mut check = HealthCheck::new(name, Warning, "Gap in the backups", detail);
+    check.since_unix_ms = loss.noticed_unix_ms.unsigned_abs();
+    Some(check.with_remedy(link("View backups", "/backups")))
+}
+
+fn no_backups(input: &ClusterInput<'_>) -> HealthCheck {
+    let name = CheckName::NoBackups;
+    let (severity, detail) = if input.reporting().any(|(_, report)| report.is_taken_over) {
+        let detail = "This cluster was taken over from etcd. A job that copies member/snap/db now saves only a \
+                      placeholder. Set up backups, or dismiss this check if your job runs `etcdctl snapshot save`.";
+        (unless_dismissed(input, name), detail)
+    } else {
+        let detail = "Without backups, deleted keys are lost once the history is compacted, and all data is lost if \
+                      every member's disk fails.";
+        (Advice, detail)
+    };
+
+    let check = HealthCheck::new(name, severity, "No backups", detail.into());
+    check.with_remedy(link("Set up backups", "/backups?setup=1"))
+}
+
 fn backup_pruning(input: &ClusterInput<'_>) -> Option<HealthCheck> {
     let name = CheckName::BackupPruning;
     let is_current = |report: &&BackupReport| {
@@ -45,9 +85,8 @@ fn backup_pruning(input: &ClusterInput<'_>) -> Option<HealthCheck> {
         .as_ref()
         .filter(|failure| failure.is_persistent)?;
 
-    // A dismissal declares that the target is immutable. Nothing is wrong then, and only advice can be hidden.
-    let is_dismissed = input.dismissed.iter().any(|other| other == name.as_str());
-    let severity = if is_dismissed { Advice } else { Warning };
+    // A dismissal declares that the target is immutable.
+    let severity = unless_dismissed(input, name);
 
     let detail = format!(
         "Expired backups cannot be deleted, so the target keeps growing: {}. Allow deletions and run `kvorum backup \
@@ -121,7 +160,7 @@ impl BackupChecks {
     pub(super) fn evaluate(&mut self, input: &ClusterInput<'_>) -> Vec<HealthCheck> {
         if input.reporting().any(|(_, report)| report.is_restore_drill) {
             *self = Self::default();
-            let detail = "This cluster was restored, and its backups and notifications are paused. Once the original is \
+            let detail = "This cluster was restored, and its backups and all other notifications are paused. Once the original is \
                           permanently gone, run `kvorum config unset restore-drill`.";
             let check = HealthCheck::new(
                 CheckName::RestoreDrill,
@@ -137,6 +176,7 @@ impl BackupChecks {
             return self
                 .stale_backups(input)
                 .into_iter()
+                .chain(backup_gap(input))
                 .chain(backup_pruning(input))
                 .chain(backup_disk(input))
                 .collect();
@@ -147,16 +187,14 @@ impl BackupChecks {
         if !input.is_complete() {
             let names = [
                 CheckName::StaleBackups,
+                CheckName::BackupGap,
                 CheckName::BackupPruning,
                 CheckName::NoBackups,
             ];
             return names.map(HealthCheck::unknown).to_vec();
         }
 
-        let detail = "Without backups, deleted keys are lost once the history is compacted, and all data is lost if \
-                      every member's disk fails.";
-        let check = HealthCheck::new(CheckName::NoBackups, Advice, "No backups", detail.into());
-        vec![check.with_remedy(link("Set up backups", "/backups?setup=1"))]
+        vec![no_backups(input)]
     }
 
     fn stale_backups(&mut self, input: &ClusterInput<'_>) -> Option<HealthCheck> {

@@ -13,6 +13,7 @@ use kvorum_keys::inspect::Inspector;
 use kvorum_keys::text::quote;
 use kvorum_member::{MemberHandle, data_loss, earlier_files};
 use kvorum_settings::{BACKUP_TARGET, QUOTA_BACKEND_BYTES};
+use kvorum_storage::data_dir::Marker;
 use kvorum_types::Timestamp;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -94,6 +95,9 @@ pub(super) struct MemberChecks {
     binary_job: BlockingJob<bool>,
     lost_files: LostFiles,
     files_job: BlockingJob<BTreeSet<&'static str>>,
+    /// `None` until the disk has responded.
+    is_taken_over: Option<bool>,
+    takeover_job: BlockingJob<bool>,
 }
 
 impl MemberChecks {
@@ -114,6 +118,8 @@ impl MemberChecks {
             binary_job: BlockingJob::default(),
             lost_files: LostFiles::default(),
             files_job: BlockingJob::default(),
+            is_taken_over: None,
+            takeover_job: BlockingJob::default(),
         }
     }
 
@@ -159,6 +165,7 @@ impl MemberChecks {
             .filter(|name| status.uptime_s < warm_up_s(*name));
         results.extend(warming_up.map(HealthCheck::unknown));
 
+        let is_taken_over = self.is_taken_over().await;
         let settings = self.handle.settings().view();
         MemberHealth {
             has_rejections: self.handle.telemetry().instances().has_rejections(),
@@ -178,10 +185,20 @@ impl MemberChecks {
             is_starting: !self.handle.is_ready(),
             failovers: count_failovers(&leader_changes, now),
             has_backup_target: settings.get(BACKUP_TARGET).is_some(),
+            is_taken_over,
             is_restore_drill: settings.is_restore_drill(),
             backups: self.process.backups.borrow().clone(),
             backups_failed_for_s: backups_failed_for.as_secs(),
         }
+    }
+
+    async fn is_taken_over(&mut self) -> bool {
+        if self.is_taken_over.is_none() {
+            let data_dir = self.handle.options().data_dir.clone();
+            let is_marked = move || Marker::TakenOverAt.is_set(&data_dir);
+            self.is_taken_over = self.takeover_job.run(is_marked).await;
+        }
+        self.is_taken_over == Some(true)
     }
 
     async fn restart_pending(&mut self) -> Option<HealthCheck> {

@@ -27,6 +27,9 @@ pub(crate) struct MemberHealth {
     pub(crate) failovers: usize,
     /// True if a backup target is configured.
     pub(crate) has_backup_target: bool,
+    /// True if this member has taken over the data directory of an etcd member.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_taken_over: bool,
     /// True if the setting `restore-drill` is on.
     pub(crate) is_restore_drill: bool,
     /// Backup status, if this member takes the backups.

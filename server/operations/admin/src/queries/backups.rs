@@ -23,6 +23,8 @@ const PART_BYTES: u64 = 1 << 20;
 const TEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for listing the target or reading a part of a file.
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
+/// Timeout for reading a part of a spooled file.
+const SPOOL_TIMEOUT: Duration = Duration::from_secs(15);
 /// Tolerated difference between the clocks of a browser and the cluster.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 
@@ -41,6 +43,8 @@ queries! {
         pub Plan { pub unix_ms: Option<i64>, pub revision: Option<i64>, pub timeline: Option<String> } -> PlannedFiles;
         /// Reads a part of a file.
         pub Read { pub file: String, pub offset: u64 } -> FilePart;
+        /// Reads a part of the spooled file that has a revision. The response is `None` if the member will never have one.
+        pub Spooled { pub revision: i64, pub offset: u64 } -> Option<SpooledPart>;
         /// Runs one step of a connection test. The response is `false` if the member would not take backups.
         pub Test {
             /// Result of `PreparedUpdate::encode`; `None` to test the current settings.
@@ -85,6 +89,13 @@ pub struct FilePart {
     pub file_bytes: u64,
 }
 
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SpooledPart {
+    /// First and last revision of the file.
+    pub revisions: (i64, i64),
+    pub part: FilePart,
+}
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BackupRequestError {
     #[error(transparent)]
@@ -99,6 +110,8 @@ pub(crate) enum BackupRequestError {
     UnknownState(#[from] UnknownState),
     #[error(transparent)]
     Task(#[from] tokio::task::JoinError),
+    #[error(transparent)]
+    Spool(std::io::Error),
     #[error("the backups do not contain that point; the last one before it is {0}")]
     NotCovered(kvorum_backup::RestorablePoint),
     #[error("the backup target did not respond within {} s", .0.as_secs())]
@@ -120,6 +133,7 @@ impl BackupRequest {
         match self {
             Self::State | Self::Snapshot => Duration::ZERO,
             Self::Plan(_) | Self::Read(_) => READ_TIMEOUT,
+            Self::Spooled(_) => SPOOL_TIMEOUT,
             Self::Test(_) => TEST_TIMEOUT,
         }
     }
@@ -157,6 +171,7 @@ impl BackupRequest {
                 Self::Read(Read { file, offset }) => {
                     Read::reply(read(&folder()?, &file, offset).await?)
                 }
+                Self::Spooled(query) => Spooled::reply(read_spooled(handle, service, query).await?),
                 Self::Test(Test { update, test, step }) => {
                     Test::reply(run_test(handle, service, update, test, step).await?)
                 }
@@ -211,6 +226,26 @@ fn plan(
         earlier_files: plan.earlier.len(),
         oldest_revision: plan.oldest_revision,
     })
+}
+
+async fn read_spooled(
+    handle: &MemberHandle,
+    service: &BackupService,
+    Spooled { revision, offset }: Spooled,
+) -> Result<Option<SpooledPart>, BackupRequestError> {
+    let (handle, data_dir) = (handle.clone(), service.host().data_dir().to_owned());
+    let read = move || kvorum_backup::read_spool(&handle, &data_dir, revision, offset);
+    let found = tokio::task::spawn_blocking(read).await?;
+
+    Ok(found
+        .map_err(BackupRequestError::Spool)?
+        .map(|found| SpooledPart {
+            revisions: found.revisions,
+            part: FilePart {
+                base64: base64::encode(&found.content),
+                file_bytes: found.file_bytes,
+            },
+        }))
 }
 
 async fn read(

@@ -10,7 +10,7 @@ pub(crate) mod watches;
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use kvorum_admin_api::deliveries::Deliveries;
 use kvorum_admin_api::settings::MemberConfig;
 use kvorum_admin_api::{
@@ -18,6 +18,7 @@ use kvorum_admin_api::{
     LogRequest, MemberProcess, MemberReport, MemberResponse, SettingReport, SlowRequest,
     StorageUsage, TrafficReport, WatchReport, base64,
 };
+use kvorum_backup::SpoolPart;
 use kvorum_core::MemberId;
 use kvorum_keys::inspect::Inspector;
 use kvorum_member::settings::{CHECK_TIMEOUT, PreparedUpdate};
@@ -337,13 +338,40 @@ impl ClusterQueries {
         let response = if member == self.handle.identity().member_id {
             serve_locally(&self.handle, &self.process, query).await
         } else {
-            self.query_peer(member, &query).await
+            Self::query_peer(&self.handle, member, &query).await
         };
         response.and_then(decode)
     }
 
-    async fn query_peer(&self, member: MemberId, query: &MemberQuery) -> QueryResult {
-        let peers = self.handle.peers();
+    /// Reads from another member's spool, as a [`kvorum_backup::ReadPeerSpool`].
+    #[must_use]
+    pub fn read_peer_spool(
+        handle: MemberHandle,
+        member: MemberId,
+        revision: i64,
+        offset: u64,
+    ) -> BoxFuture<'static, Result<Option<SpoolPart>, String>> {
+        Box::pin(async move {
+            let query = backups::Spooled { revision, offset }.into_wire().into();
+            let response = Self::query_peer(&handle, member, &query).await?;
+            let Some(backups::SpooledPart { revisions, part }) = decode(response)? else {
+                return Ok(None);
+            };
+
+            Ok(Some(SpoolPart {
+                revisions,
+                content: base64::decode(&part.base64).ok_or("the response is not base64")?,
+                file_bytes: part.file_bytes,
+            }))
+        })
+    }
+
+    async fn query_peer(
+        handle: &MemberHandle,
+        member: MemberId,
+        query: &MemberQuery,
+    ) -> QueryResult {
+        let peers = handle.peers();
         if let Some(peer) = peers.iter().find(|peer| peer.id == member)
             && !peer.is_connected
         {
@@ -361,8 +389,7 @@ impl ClusterQueries {
             _ => QUERY_TIMEOUT,
         };
         let query = serde_json::to_vec(query).map_err(|error| error.to_string())?;
-        let response = self
-            .handle
+        let response = handle
             .query_console(member, query, timeout)
             .await
             .map_err(|error| match error {

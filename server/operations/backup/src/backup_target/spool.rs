@@ -6,6 +6,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use kvorum_core::ClusterId;
 use kvorum_host::durable;
 use kvorum_storage::data_dir::BACKUP_SPOOL;
 
@@ -48,8 +49,10 @@ pub(crate) struct Spool {
 }
 
 impl Spool {
-    pub(crate) fn open(data_dir: &Path, cluster: &str) -> Self {
-        let dir = data_dir.join(BACKUP_SPOOL).join(cluster);
+    pub(crate) fn open(data_dir: &Path, cluster: ClusterId) -> Self {
+        let dir = data_dir
+            .join(BACKUP_SPOOL)
+            .join(format!("{:016x}", cluster.0));
         let entries = fs::read_dir(&dir).into_iter().flatten().flatten();
         let files = entries.filter_map(|entry| {
             let name = entry.file_name();
@@ -71,7 +74,13 @@ impl Spool {
 
     /// Returns the last spooled revision, or 0.
     pub(crate) fn last_revision(&self) -> i64 {
-        self.files.keys().next_back().map_or(0, |(_, last)| *last)
+        self.files.keys().map(|(_, last)| *last).max().unwrap_or(0)
+    }
+
+    /// Returns the first and last revision of the file that has a revision.
+    pub(crate) fn find(&self, revision: i64) -> Option<(i64, i64)> {
+        let mut files = self.files.keys().copied();
+        files.find(|(first, last)| (*first..=*last).contains(&revision))
     }
 
     fn create_dir(&self) -> io::Result<()> {
@@ -135,10 +144,7 @@ impl Spool {
 
     /// Returns the rest of the file that has revision `from`. Returns `None` if no readable file has it.
     pub(crate) fn read(&self, from: i64) -> Option<ChangeLog> {
-        let file = *self
-            .files
-            .keys()
-            .find(|(first, last)| (*first..=*last).contains(&from))?;
+        let file = self.find(from)?;
         let content = fs::read(self.path(file)).map_err(|error| error.to_string());
         let log = content.and_then(|content| {
             ChangeLog::decode(&content.into(), file).map_err(|error| error.to_string())
@@ -164,7 +170,7 @@ impl Spool {
         }
     }
 
-    fn path(&self, (first, last): (i64, i64)) -> PathBuf {
+    pub(crate) fn path(&self, (first, last): (i64, i64)) -> PathBuf {
         self.dir.join(format!("{first}-{last}.delta"))
     }
 }

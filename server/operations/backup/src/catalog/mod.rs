@@ -1,8 +1,10 @@
 //! The authenticated files of one site, and all decisions about them that need no I/O.
 //!
 //! Each entry names its predecessor, so the entries form chains. Start reading at [`Catalog::timelines`]. `plan` selects
-//! the files of a restore, and `retention` those that are no longer needed. `summary` condenses the older entries.
+//! the files of a restore, and `retention` those that are no longer needed. `summary` condenses the older entries, and
+//! `comparison` finds out whether the target still has them.
 
+mod comparison;
 mod plan;
 mod retention;
 mod summary;
@@ -15,6 +17,7 @@ use kvorum_admin_api::backups::{BackupInventory, BackupSnapshot, RestorableRange
 use kvorum_types::Timestamp;
 
 use crate::format::{BackupFile, Entry, EntryKind, SnapshotFile, TimelineId};
+pub(crate) use comparison::{Comparison, FileIndex};
 pub use plan::{PlanError, RestorablePoint, RestorePlan, RestorePoint};
 pub(crate) use summary::CatalogSummary;
 
@@ -246,12 +249,11 @@ impl Catalog {
         BackupInventory {
             folder,
             listed_unix_ms: now.unix_ms(),
-            is_last_known: false,
-            timeline: None,
             ranges: ranges.take(LISTED_MAX).collect(),
             snapshot_count: all.len() as u64,
             snapshot_bytes: snapshots.clone().map(|snapshot| snapshot.bytes).sum(),
             snapshots: snapshots.take(LISTED_MAX).collect(),
+            ..BackupInventory::default()
         }
     }
 }

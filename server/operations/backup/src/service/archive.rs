@@ -1,11 +1,13 @@
 //! Keeps the changes that the target does not have yet, with their times.
 //!
-//! They stay in the store, whose compaction waits for them. If the target is slow or unavailable, they move to the spool
-//! instead, so that the store does not grow. This runs beside the writer, which a target can block for minutes.
+//! **Every member keeps the changes after the revision that the cluster has recorded as saved.** It therefore does not matter
+//! which member saves them, or when it restarts. They stay in the store, whose compaction waits for them. If the target is slow
+//! or unavailable, they move to the spool instead, so that the store does not grow. This runs beside the writer, which a target
+//! can block for minutes.
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use kvorum_core::auth::AuthInfo;
@@ -21,6 +23,9 @@ use parking_lot::Mutex;
 use tracing::{debug, warn};
 
 use super::error::BackupError;
+use super::marks::marks_of;
+use super::peer_spools::{self, ReadPeerSpool};
+use super::records::{record_saved, saved_revision};
 use super::writer::History;
 use crate::backup_target::spool::Spool;
 use crate::format::{ChangeLog, LeaseTable, LeaseTerms, Mark, PublicKey, full_lease};
@@ -34,8 +39,10 @@ const COMPACTION_WAIT_TICKS: u32 = 5;
 const FILE_BYTES: usize = 4 << 20;
 /// Records read per page.
 const PAGE_RECORDS: usize = 16;
-/// Age after which another member is assumed to have archived a change.
-const ARCHIVED_AFTER: Duration = Duration::from_secs(60);
+/// Time for which the backups wait for a member that may have the only copy of some changes. It covers a reboot.
+const MEMBER_WAIT: Duration = Duration::from_mins(10);
+/// Age after which a member that is not responsible drops a mark.
+const IDLE_MARK_AGE: Duration = Duration::from_secs(60);
 /// Maximum number of marks. One accumulates per second while changes cannot be saved.
 const MAX_MARKS: usize = 4096;
 /// Maximum number of concurrent queries for the TTL of a lease.
@@ -46,13 +53,20 @@ const TTL_QUERIES_MAX: usize = 64;
 pub(super) struct Archive {
     handle: MemberHandle,
     backup_key: BackupKey,
+    read_peer_spool: Option<ReadPeerSpool>,
     local: Mutex<Local>,
 }
 
 #[derive(Debug)]
 struct Local {
-    /// Last revision that the target is known to have; `None` while another member is responsible.
+    /// Last revision that this member has seen in the target; `None` while another member is responsible.
     archived_to: Option<i64>,
+    /// Last revision that no member needs to keep, as of the last release.
+    saved_to: i64,
+    /// Last revision of a gap in the store. No timeline continues across it.
+    gap_to: i64,
+    /// Since when the backups have waited for another member's spool.
+    waiting_since: Option<Instant>,
     /// Revision timestamps, oldest first.
     marks: Vec<Mark>,
     spool: Spool,
@@ -77,24 +91,18 @@ pub(super) fn member_keys(
     })
 }
 
-impl Drop for Archive {
-    fn drop(&mut self) {
-        self.handle.maintenance().keep_changes(0);
-    }
-}
-
 impl Archive {
     /// Reuses the marks and files that were saved before a restart.
     pub(super) fn open(handle: MemberHandle, backup_key: BackupKey, data_dir: &Path) -> Self {
-        let spool = Spool::open(
-            data_dir,
-            &format!("{:016x}", handle.identity().cluster_id.0),
-        );
+        let spool = Spool::open(data_dir, handle.identity().cluster_id);
         let mut marks = spool.marks();
         marks.retain(|mark| mark.revision <= handle.status().revision);
 
         let local = Mutex::new(Local {
             archived_to: None,
+            saved_to: 0,
+            gap_to: 0,
+            waiting_since: None,
             marks,
             spool,
             problem: None,
@@ -103,28 +111,49 @@ impl Archive {
         Self {
             handle,
             backup_key,
+            read_peer_spool: None,
             local,
         }
     }
 
-    /// Starts or stops keeping changes. Until the target has been listed, all of them are kept.
-    pub(super) fn set_responsible(&self, is_responsible: bool) {
-        self.local.lock().archived_to = is_responsible.then_some(0);
-        self.handle
-            .maintenance()
-            .keep_changes(i64::from(is_responsible));
+    /// Lets the archive read the changes that only other members have.
+    pub(super) fn with_peers(mut self, read: Option<ReadPeerSpool>) -> Self {
+        self.read_peer_spool = read;
+        self
     }
 
-    /// Releases the changes up to a revision.
-    pub(super) fn set_archived(&self, revision: i64) {
+    /// The responsible member keeps the marks of all changes that it has not saved.
+    pub(super) fn set_responsible(&self, is_responsible: bool) {
         let mut local = self.local.lock();
-        local.archived_to = Some(revision);
-        local.problem = None;
-        local.spool.remove_to(revision);
-        local.marks.retain(|mark| mark.revision > revision);
-        self.handle
-            .maintenance()
-            .keep_changes(self.first_needed(&local));
+        local.archived_to = is_responsible.then_some(0);
+        local.waiting_since = None;
+    }
+
+    /// Notes that the target has the changes up to a revision, and releases them if a compaction is waiting.
+    pub(super) async fn set_archived(&self, revision: i64) {
+        {
+            let mut local = self.local.lock();
+            local.archived_to = Some(revision);
+            local.waiting_since = None;
+            local.marks.retain(|mark| mark.revision > revision);
+        }
+
+        record_saved(&self.handle, revision).await;
+        self.release();
+    }
+
+    /// Lets go of the changes that are saved, and lets the store remove those that are saved or spooled.
+    fn release(&self) {
+        let saved_to = saved_revision(&self.handle);
+        let mut local = self.local.lock();
+        if saved_to != local.saved_to {
+            local.saved_to = saved_to;
+            local.problem = None;
+            local.spool.remove_to(saved_to);
+        }
+
+        let needed = self.first_needed(&local);
+        self.handle.maintenance().keep_changes(needed);
     }
 
     /// Deletes the spooled changes, which no timeline will get.
@@ -133,7 +162,7 @@ impl Archive {
         if spool.len() > 0 {
             warn!(
                 files = spool.len(),
-                "this member no longer takes the backups; discarding spooled changes"
+                "backups are off; discarding spooled changes"
             );
             spool.remove_to(i64::MAX);
         }
@@ -147,11 +176,13 @@ impl Archive {
 
     /// Returns the first revision that only the store has, or 0 if nothing needs to be kept.
     fn first_needed(&self, local: &Local) -> i64 {
-        let archived_to = local.archived_to.filter(|_| local.problem.is_none());
-        let removed_to = self.handle.maintenance().removed_to().max(1);
-        archived_to.map_or(0, |revision| {
-            revision.max(local.spool.last_revision()).max(removed_to) + 1
-        })
+        if local.problem.is_some() {
+            return 0;
+        }
+
+        let removed_to = self.handle.maintenance().removed_to().max(local.gap_to);
+        let kept_to = local.saved_to.max(local.spool.last_revision());
+        kept_to.max(removed_to).max(1) + 1
     }
 
     /// Returns the first revision for which a compaction is waiting, if any.
@@ -168,6 +199,7 @@ impl Archive {
         let mut blocked = None;
         loop {
             self.record_revision();
+            self.release();
             let previous = std::mem::replace(&mut blocked, self.blocked_revision());
             blocked_ticks = blocked.map_or(0, |_| blocked_ticks + 1);
 
@@ -178,36 +210,44 @@ impl Archive {
                 && self.spool(from).await
             {}
 
-            let needed = self.first_needed(&self.local.lock());
-            self.handle.maintenance().keep_changes(needed);
+            self.release();
             tokio::time::sleep(TICK).await;
         }
     }
 
     /// Spools one file. Returns `false` if there is no progress.
     async fn spool(&self, from: i64) -> bool {
-        let log = self.changes(from).await;
-        let space = self.handle.backup_space();
-        let mut local = self.local.lock();
-        let added = match log {
-            Ok(log) => match log.records.last() {
-                Some(last) => local
-                    .spool
-                    .add((from, last.revision.main), &log, |bytes| space.fits(bytes))
-                    .map_err(|error| error.to_string()),
-                None => return false,
-            },
-            // Compaction waits for these revisions, so they are missing because a restore or a recovery has skipped
-            // them. A retry cannot succeed, so report the problem.
-            Err(error @ Error::Compacted) => Err(error.to_string()),
+        let compacted = self.handle.status().compact_revision;
+        let mut log = match self.stored_changes(from).await {
+            Ok(log) => log,
+            // A restore or a recovery has skipped these revisions.
+            Err(Error::Compacted) => {
+                self.local.lock().gap_to = compacted;
+                return true;
+            }
             Err(_) => return false,
         };
 
+        // The TTLs take a quorum, which may in turn need the space that this compaction frees.
+        match attached_leases(&self.handle, &log).await {
+            Ok(leases) => log.leases = leases,
+            Err(error) => debug!(%error, "failed to query the TTLs of spooled leases"),
+        }
+        self.add_to_spool(from, &log)
+    }
+
+    /// Returns `false` if the spool does not have the changes now.
+    fn add_to_spool(&self, from: i64, log: &ChangeLog) -> bool {
+        let Some(last) = log.records.last() else {
+            return false;
+        };
+        let space = self.handle.backup_space();
+        let mut local = self.local.lock();
+
+        let revisions = (from, last.revision.main);
+        let added = local.spool.add(revisions, log, |bytes| space.fits(bytes));
         if let Err(error) = &added {
-            warn!(
-                error,
-                "failed to spool changes; they will be missing from the backups"
-            );
+            warn!(%error, "failed to spool changes; they may be missing from the backups");
             local.problem = Some(format!(
                 "failed to save changes to the target or the local spool: {error}"
             ));
@@ -235,7 +275,7 @@ impl Archive {
         }
 
         if archived_to.is_none() {
-            marks.retain(|old| old.time() + ARCHIVED_AFTER >= mark.time());
+            marks.retain(|old| old.time() + IDLE_MARK_AGE >= mark.time());
         }
         // Dropping every other mark only reduces the precision of a point-in-time restore.
         if marks.len() >= MAX_MARKS {
@@ -243,6 +283,16 @@ impl Archive {
         }
         marks.push(mark);
         spool.save_marks(marks);
+    }
+
+    /// Returns changes from the store with their times, but without their leases.
+    async fn stored_changes(&self, from: i64) -> Result<ChangeLog, Error> {
+        let records = self.stored_records(from).await?;
+        Ok(ChangeLog {
+            marks: marks_of(&records, &self.local.lock().marks, self.now()),
+            records,
+            ..ChangeLog::default()
+        })
     }
 
     async fn stored_records(&self, from: i64) -> Result<Vec<Record>, Error> {
@@ -295,30 +345,38 @@ impl History for Archive {
         }
     }
 
+    async fn fetch(&self, from: i64) -> Result<Option<Vec<Record>>, BackupError> {
+        let is_kept = from > saved_revision(&self.handle);
+        let Some(read) = self.read_peer_spool.filter(|_| is_kept) else {
+            return Ok(None);
+        };
+
+        let log = match peer_spools::fetch(&self.handle, read, from).await {
+            Ok(Some(log)) => log,
+            Ok(None) => return Ok(None),
+            Err(error) => {
+                let since = *self
+                    .local
+                    .lock()
+                    .waiting_since
+                    .get_or_insert(Instant::now());
+                let is_waiting = since.elapsed() < MEMBER_WAIT;
+                return if is_waiting { Err(error) } else { Ok(None) };
+            }
+        };
+
+        // The writer appends only what it has compared with this member's position, so it must find the same bytes again.
+        Ok(self.add_to_spool(from, &log).then_some(log.records))
+    }
+
     async fn changes(&self, from: i64) -> Result<ChangeLog, Error> {
         let spooled = self.local.lock().spool.read(from);
         if let Some(log) = spooled {
             return Ok(log);
         }
 
-        let mut log = ChangeLog {
-            records: self.stored_records(from).await?,
-            ..ChangeLog::default()
-        };
-        let Some(last) = log.records.last().map(|record| record.revision.main) else {
-            return Ok(log);
-        };
+        let mut log = self.stored_changes(from).await?;
         log.leases = attached_leases(&self.handle, &log).await?;
-
-        let marks = &self.local.lock().marks;
-        let reached = marks.iter().find(|mark| mark.revision >= last);
-        log.marks.extend(
-            marks
-                .iter()
-                .filter(|mark| (from..last).contains(&mark.revision)),
-        );
-        let time = reached.map_or_else(|| self.now(), |mark| mark.time());
-        log.marks.push(Mark::new(last, time));
         Ok(log)
     }
 

@@ -1,39 +1,33 @@
 //! Opens the site's folder and timeline, and keeps the records that say where the backups are.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use kvorum_admin_api::backups::BackupInventory;
-use kvorum_member::{MemberHandle, SITE_RECORD};
+use kvorum_admin_api::backups::LostPeriod;
+use kvorum_member::SITE_RECORD;
 use kvorum_pki::PkiError;
+use kvorum_proto::AuditOperation;
+use kvorum_proto::kvorumpb::AuditEvent;
 use kvorum_settings::MEMBERS;
 use kvorum_trust::MemberCa as _;
-use tracing::{debug, info, warn};
+use tracing::{debug, error, info, warn};
 
 use super::error::BackupError;
-use super::site_folder::{SiteFolder, site_name};
+use super::losses::{Present, add_losses};
+use super::records::{inventory_of, record_inventory, site_name};
+use super::site_folder::UsedFolder;
 use super::status::BackupStep;
 use super::writer::{History as _, Writer};
 use super::{
     BackupTask, InvalidSetting, LISTING_INTERVAL, LISTING_SPACING, OpenTimeline, settings,
 };
 use crate::backup_target::{BackupTarget, SITE_PREFIX, STALL_TIMEOUT, TargetConfig, TargetError};
-use crate::format::{BackupFile, TimelineId};
+use crate::catalog::Comparison;
+use crate::format::{BackupFile, EntryKind, TimelineId};
 use crate::keys::{KEY_RECORD, MemberKeys};
 use crate::site::{find_backups, has_backups};
 
-/// Task record with the last known inventory, for members that cannot read the target.
-const INVENTORY_RECORD: &str = "backup-inventory";
-/// Number of ranges and of snapshots in that record.
-const RECORDED_MAX: usize = 50;
-/// A record for reports is not worth delaying the backups for.
-const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
-
 fn random() -> Result<u64, BackupError> {
     Ok(getrandom::u64().map_err(PkiError::Random)?)
-}
-
-pub(super) fn last_known_inventory(handle: &MemberHandle) -> Option<BackupInventory> {
-    serde_json::from_slice(&handle.settings().record(INVENTORY_RECORD)?.1).ok()
 }
 
 /// Accesses the target at `location` in a thread that a dead network share may block forever.
@@ -67,13 +61,7 @@ pub(super) async fn remove_partial_files(folder: BackupTarget) {
 impl BackupTask {
     /// Reports what the previously responsible member has recorded, which stands until this one has listed the target.
     pub(super) fn report_last_known(&mut self) {
-        let target = self.config.target.trim_end_matches('/');
-        let inventory = last_known_inventory(&self.handle).filter(|inventory| {
-            let parent = inventory.folder.rsplit_once('/');
-            parent.is_some_and(|(parent, _)| parent == target)
-        });
-
-        if let Some(inventory) = inventory {
+        if let Some(inventory) = inventory_of(&self.handle, &self.config.target) {
             self.status.set_files(None, inventory);
             self.status.set_prune_failure(self.recorded_prune_failure());
         }
@@ -132,7 +120,8 @@ impl BackupTask {
             "saving backups"
         );
 
-        self.archive.set_archived(writer.revision());
+        let revision = writer.revision();
+        self.is_summary_wrong = false;
         self.next_changes = Instant::now();
         self.status.succeeded(BackupStep::Connect);
         self.status.set_key(self.key.recipient().to_string());
@@ -141,10 +130,11 @@ impl BackupTask {
             next_listing: Instant::now()
                 + LISTING_INTERVAL.max(started.elapsed() * LISTING_SPACING),
             saved_state: None,
-            snapshot_times: Vec::new(),
+            snapshots: Vec::new(),
         });
         self.retry_pruning().await;
         self.publish_files().await;
+        self.archive.set_archived(revision).await;
     }
 
     /// Returns `false` if the recovery key has been replaced, and this task is about to end.
@@ -185,7 +175,7 @@ impl BackupTask {
         }
 
         let new_timeline = TimelineId((random()? >> 32) as u32);
-        let summary = self.latest_summary();
+        let summary = self.latest_summary().filter(|_| !self.is_summary_wrong);
         let mut writer = Writer::open(
             folder,
             &*self.archive,
@@ -214,14 +204,12 @@ impl BackupTask {
     async fn open_folder(&mut self) -> Result<BackupTarget, BackupError> {
         let name = site_name(&self.handle).ok_or(BackupError::UnknownFolder)?;
         let config = self.config.target_config();
-        let site_folder = self.site_folder();
+        let used = UsedFolder::find(&self.handle, &self.config.target);
         let data_dir = self.service.host().data_dir().to_owned();
 
         let open = move || -> Result<_, TargetError> {
-            // The first check keeps a known folder from being created again, and the second remembers a new one.
-            site_folder.as_ref().map(SiteFolder::check).transpose()?;
+            used.as_ref().map(UsedFolder::check).transpose()?;
             let folder = BackupTarget::open_with(&config)?.create_folder(&name)?;
-            site_folder.as_ref().map(SiteFolder::check).transpose()?;
 
             let is_on_data_disk = folder.shares_disk_with(&data_dir);
             Ok((folder, is_on_data_disk))
@@ -233,28 +221,6 @@ impl BackupTask {
             folder.leave_space_for(self.handle.clone());
         }
         Ok(folder)
-    }
-
-    fn site_folder(&self) -> Option<SiteFolder> {
-        let data_dir = self.service.host().data_dir();
-        SiteFolder::new(&self.handle, &self.config.target, data_dir)
-    }
-
-    /// Looks for the folder that another member writes, until this host has seen it. This member may be the one that is
-    /// elected after a power failure, while the share is not mounted yet.
-    pub(super) async fn look_for_folder(&mut self) {
-        if let Some(lookup) = self.lookup.job.take_if(|lookup| lookup.is_finished()) {
-            self.lookup.is_found = matches!(lookup.await, Ok(Ok(true)));
-            self.lookup.backoff.failed();
-        }
-        if self.lookup.is_found || self.lookup.job.is_some() || !self.lookup.backoff.has_elapsed() {
-            return;
-        }
-
-        // In the background, so that a dead share delays neither a takeover of the backups nor a shutdown.
-        if let Some(folder) = self.site_folder() {
-            self.lookup.job = Some(tokio::task::spawn_blocking(move || folder.check()));
-        }
     }
 
     /// Closes the timeline if its last file is gone, because the disk was unmounted or swapped. A quiet site would
@@ -271,6 +237,24 @@ impl BackupTask {
             Ok(true) => self.timeline = None,
             Err(error) => self.target_failed(BackupStep::Write, &error.into()),
         }
+    }
+
+    /// Takes the result of an inspection, and closes the timeline if all files must be listed to learn what they offer.
+    pub(super) async fn collect_inspection(&mut self) {
+        let Some(OpenTimeline { writer, .. }) = &self.timeline else {
+            return;
+        };
+
+        match self.inspection.collect(writer).await {
+            Some(Comparison::IsMissingFiles) => {
+                warn!(location = self.config.target, "backup files are missing");
+            }
+            // Someone may have put the missing files back.
+            Some(Comparison::HasMore) if self.status.has_losses() => {}
+            _ => return,
+        }
+        self.timeline = None;
+        self.is_summary_wrong = true;
     }
 
     /// Warns if the declared hosts have created this cluster while the backups of an earlier one were unreadable.
@@ -311,45 +295,74 @@ impl BackupTask {
         Ok(())
     }
 
-    /// Reports the files of the site here and to the other members.
+    /// Reports the files of the site, and what is lost of them, here and to the other members.
     pub(super) async fn publish_files(&mut self) {
         if let Err(error) = self.report_earlier_cluster().await {
             warn!(%error, "failed to search the backup target for an earlier cluster");
         }
 
-        let Some(timeline) = &mut self.timeline else {
+        let Some(OpenTimeline {
+            writer, snapshots, ..
+        }) = &mut self.timeline
+        else {
             return;
         };
-        let site = &timeline.writer.site;
-        let mut inventory = site
-            .catalog
-            .inventory(site.folder.to_string(), self.archive.now());
-        inventory.timeline = Some(timeline.writer.timeline_id().to_string());
-        timeline.snapshot_times = timeline.writer.snapshot_times();
-        self.status
-            .set_files(Some(site.folder.clone()), inventory.clone());
+        let (now, folder) = (self.archive.now(), writer.site.folder.clone());
+        let mut inventory = writer.site.catalog.inventory(folder.to_string(), now);
+        inventory.timeline = Some(writer.timeline_id().to_string());
+        *snapshots = writer.snapshots();
 
-        let writer = &mut timeline.writer;
+        let mut earlier = inventory_of(&self.handle, &self.config.target).unwrap_or_default();
+        let is_newest_missing = earlier.snapshots.first().is_some_and(|newest| {
+            let mut listed = inventory.snapshots.iter();
+            listed.all(|other| other.name != newest.name && other.unix_ms < newest.unix_ms)
+        });
+        self.snapshot.is_missing |= is_newest_missing;
+
+        // A new recovery key starts a timeline on purpose, so the moment until its first snapshot is no loss.
+        let is_new_key = writer
+            .head
+            .is_some_and(|head| head.kind == EntryKind::Handover);
+        let last_range = inventory.ranges.first();
+        if is_new_key && last_range.is_some_and(|range| range.to_revision >= writer.revision()) {
+            earlier.cluster_id = None;
+        }
+
+        let present = Present {
+            cluster_id: format!("{:x}", self.archive.cluster_id()),
+            revision: writer.revision().max(self.archive.position().revision),
+            now,
+            since: now - self.config.retention,
+            continuous_from: snapshots.first().map(|first| first.revision),
+        };
+        let new_losses = add_losses(&mut inventory, &earlier, &present);
+        self.status.set_files(Some(folder), inventory.clone());
         self.summary = writer.site.catalog.condense(writer.head);
-        self.replicate_summary().await;
 
-        inventory.is_last_known = true;
-        inventory.timeline = None;
-        inventory.ranges.truncate(RECORDED_MAX);
-        inventory.snapshots.truncate(RECORDED_MAX);
-        let value = serde_json::to_vec(&inventory).expect("plain data");
-        self.replicate(INVENTORY_RECORD, value).await;
+        for period in new_losses {
+            self.report_loss(period).await;
+        }
+        self.replicate_summary().await;
+        record_inventory(&self.handle, inventory).await;
     }
 
-    /// Replaces a record that no backup depends on. After a failure, the next snapshot writes it again.
-    pub(super) async fn replicate(&self, name: &str, value: Vec<u8>) {
-        let records = self.handle.settings();
-        let version = records.record(name).map_or(0, |(version, _)| version);
+    async fn report_loss(&self, period: LostPeriod) {
+        error!(
+            location = self.config.target,
+            from_revision = period.from_revision,
+            to_revision = period.to_revision,
+            "a period of the backups cannot be restored"
+        );
 
-        let put = records.put_record(name, version, value.into());
-        let recorded = tokio::time::timeout(RECORD_TIMEOUT, put).await;
-        if !matches!(recorded, Ok(Ok(_))) {
-            debug!(name, "failed to replicate a backup record");
+        let event = AuditEvent {
+            from: self.handle.identity().name.clone(),
+            operation: AuditOperation::BackupGapFound.into(),
+            result: "ok".to_owned(),
+            detail: format!("{} cannot be restored", period.describe()),
+            ..AuditEvent::default()
+        };
+        if let Err(error) = self.handle.audit(event).await {
+            warn!(%error, "failed to write audit event");
         }
     }
 }

@@ -32,6 +32,10 @@ pub enum BackupError {
     UnknownFolder,
     #[error("this member has not received the cluster key yet")]
     NoClusterKey,
+    #[error(
+        "waiting for member {member}, which may have the only copy of unsaved changes: {reason}"
+    )]
+    AwaitsMember { member: String, reason: String },
     #[error("the backup key has changed")]
     KeyChanged,
     #[error("{0}: the content read back differs from what was written")]

@@ -1,21 +1,20 @@
 //! API of the backup service for the console.
 
 use std::io;
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use kvorum_admin_api::BackupReport;
 use kvorum_admin_api::backups::{BackupInventory, BackupState};
 use kvorum_member::MemberHandle;
 use kvorum_member::settings::SettingsView;
-use kvorum_settings::BACKUP_TARGET;
 use tokio::sync::watch;
 
 use super::archive::member_keys;
 use super::config::HostConfig;
 use super::error::BackupError;
+use super::peer_spools::ReadPeerSpool;
 use super::settings::{self, InvalidSetting};
-use super::site_folder::SiteFolder;
+use super::site_folder::UsedFolder;
 use crate::backup_target::{BackupTarget, TargetConfig, TargetError};
 use crate::site::Site;
 
@@ -44,6 +43,7 @@ pub(super) enum SnapshotState {
 #[derive(Debug, Default)]
 pub(super) struct Shared {
     pub(super) host: HostConfig,
+    pub(super) read_peer_spool: OnceLock<ReadPeerSpool>,
     pub(super) report: watch::Sender<Option<BackupReport>>,
     /// The site's folder if this member can read it, and its contents, while this member reports on them.
     pub(super) files: watch::Sender<Option<(Option<BackupTarget>, BackupInventory)>>,
@@ -136,7 +136,7 @@ impl BackupService {
         settings::check(handle, view, self.host()).map(drop)
     }
 
-    /// Fails, as a backup with these settings would, if this host has lost the site's folder.
+    /// Fails, as a backup with these settings would, if this host cannot find the site's folder.
     pub async fn check_folder(
         &self,
         handle: &MemberHandle,
@@ -146,13 +146,7 @@ impl BackupService {
             return Ok(());
         };
 
-        // The host remembers only the folder in the saved target, and a test of another one must not replace that.
-        let saved = handle.settings().view().get(BACKUP_TARGET);
-        if saved.map(PathBuf::from) != view.get(BACKUP_TARGET).map(PathBuf::from) {
-            return Ok(());
-        }
-
-        if let Some(folder) = SiteFolder::new(handle, &config.target, self.host().data_dir()) {
+        if let Some(folder) = UsedFolder::find(handle, &config.target) {
             let checked = tokio::task::spawn_blocking(move || folder.check());
             checked.await.map_err(io::Error::from)??;
         }

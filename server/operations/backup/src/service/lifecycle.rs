@@ -1,6 +1,5 @@
 //! Starts, reconfigures and stops the backup task as the settings change.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +14,8 @@ use super::archive::TICK;
 use super::config::{BackupConfig, HostConfig};
 use super::handle::BackupService;
 use super::missed_access::withhold_left_state;
-use super::site_folder::forget_folder;
+use super::peer_spools::ReadPeerSpool;
+use super::records::forget_inventory;
 use super::{BackupTask, settings};
 
 /// Timeout for saving the final changes at shutdown.
@@ -58,7 +58,9 @@ impl BackupService {
     /// Backups run on their own thread, so that a stalled network share blocks nothing else. It is started when they
     /// are first configured.
     #[must_use]
-    pub fn start(&self, handle: MemberHandle) -> Backups {
+    pub fn start(&self, handle: MemberHandle, read_peer_spool: ReadPeerSpool) -> Backups {
+        self.0.read_peer_spool.get_or_init(|| read_peer_spool);
+
         let (stop, mut stopping) = mpsc::channel(2);
         let service = self.clone();
         let checked = Arc::new((service.clone(), handle.clone()));
@@ -98,6 +100,7 @@ impl BackupService {
             });
             if let Err(error) = started {
                 error!(%error, "failed to start the backup thread");
+                handle.maintenance().keep_changes(0);
                 let problem = format!("failed to start a thread: {error}; restart the member");
                 handle
                     .settings()
@@ -148,11 +151,9 @@ async fn run(
             if next.is_none() {
                 task.archive.discard_spool();
             }
-        }
-
-        let target = |config: &BackupConfig| PathBuf::from(&config.target);
-        if config.is_some() && next.as_ref().map(target) != config.as_ref().map(target) {
-            forget_folder(service.host().data_dir());
+            if next.is_none() && task.was_responsible {
+                forget_inventory(&handle).await;
+            }
         }
         config = next;
     };
@@ -172,7 +173,14 @@ async fn tick_until_stopped(task: Option<&mut BackupTask>, stopping: &mut mpsc::
 
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let archive = task.archive.clone();
+    let (archive, handle) = (task.archive.clone(), task.handle.clone());
+
+    // The changes of a drill belong in no timeline.
+    let is_drill = task.config.is_drill;
+    if is_drill {
+        handle.maintenance().keep_changes(0);
+    }
+
     let ticking = async {
         loop {
             tokio::select! {
@@ -182,7 +190,7 @@ async fn tick_until_stopped(task: Option<&mut BackupTask>, stopping: &mut mpsc::
         }
     };
     tokio::select! {
-        () = archive.keep() => {}
+        () = archive.keep(), if !is_drill => {}
         () = ticking => {}
     }
 }
@@ -246,6 +254,11 @@ impl ConfigWatcher {
                     }
                 }
                 Err(error) => {
+                    // Without a task, nothing would end a compaction's wait for the backups.
+                    if current.is_none() {
+                        self.handle.maintenance().keep_changes(0);
+                    }
+
                     let reason = Some(error.to_string());
                     self.settings.report_failure(error.name, reason);
                     let _ = tokio::time::timeout(RETRY_INTERVAL, self.changes.changed()).await;

@@ -23,6 +23,7 @@ use tracing::{debug, warn};
 use super::BackupTask;
 use super::backoff::Backoff;
 use super::error::BackupError;
+use super::records::replicate;
 use super::state_proof::is_proven;
 use super::writer::History as _;
 use crate::access::{
@@ -166,8 +167,7 @@ impl BackupTask {
     /// After a failure, the next member that takes over the backups checks those states again.
     async fn save_checked(&self, checked: CheckedStates) {
         if self.handle.leader() != 0 && checked != checked_states(&self.handle) {
-            self.replicate(CHECKED_RECORD, checked.encode_to_vec())
-                .await;
+            replicate(&self.handle, CHECKED_RECORD, checked.encode_to_vec()).await;
         }
     }
 

@@ -4,11 +4,14 @@
 //!
 //! | Module | Content |
 //! |---|---|
-//! | `archive` | keeps the changes until the target has them |
+//! | `archive`, `marks` | keeps the changes and their times until the target has them |
+//! | `peer_spools` | reads the changes that only other members have kept |
 //! | `backoff` | retry delays |
 //! | `config`, `settings`, `error` | the configuration, its derivation from the settings, and errors |
 //! | `connect` | opens the site's folder and timeline |
 //! | `handle`, `lifecycle` | API for the console; start, reconfiguration and stop |
+//! | `inspection`, `losses` | notices missing files, and decides which periods are lost |
+//! | `records` | replicates what is saved, and what is offered |
 //! | `summary_record` | replicates what a member needs to list only the recent files |
 //! | `missed_access` | withholds the access that has ended in states that the cluster has missed |
 //! | `state_proof` | proves that this cluster has written a state |
@@ -25,10 +28,15 @@ mod config;
 mod connect;
 mod error;
 mod handle;
+mod inspection;
 mod lifecycle;
+mod losses;
+mod marks;
 mod missed_access;
 mod paused;
+mod peer_spools;
 mod pruning;
+mod records;
 mod saved_snapshot;
 mod settings;
 mod site_folder;
@@ -43,11 +51,10 @@ use std::time::{Duration, Instant};
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::{Error, MemberHandle, StateRows};
 use kvorum_pki::recovery_key::BackupKey;
-use kvorum_types::Timestamp;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-use crate::backup_target::{BackupTarget, TargetError};
+use crate::backup_target::BackupTarget;
 use crate::catalog::CatalogSummary;
 use crate::format::{BackupFile, Entry, undated_row};
 use archive::Archive;
@@ -55,8 +62,10 @@ use backoff::Backoff;
 pub use config::{BackupConfig, HostConfig};
 pub use error::BackupError;
 pub use handle::{BackupService, CheckError};
+use inspection::Inspection;
 pub use lifecycle::Backups;
 use missed_access::AccessCheck;
+pub use peer_spools::{ReadPeerSpool, SpoolPart, read_spool};
 pub use settings::InvalidSetting;
 use status::{BackupStatus, BackupStep};
 use writer::{History as _, UploadedSnapshot, Writer};
@@ -77,8 +86,8 @@ struct OpenTimeline {
     next_listing: Instant,
     /// Rows of the last state that this writer has appended.
     saved_state: Option<StateRows>,
-    /// Times of the snapshots.
-    snapshot_times: Vec<Timestamp>,
+    /// Snapshots from which the timeline can be restored, oldest first.
+    snapshots: Vec<Entry>,
 }
 
 /// Progress of the next snapshot.
@@ -87,15 +96,9 @@ struct SnapshotUpload {
     job: Option<JoinHandle<Result<UploadedSnapshot, BackupError>>>,
     /// Snapshot that waits for its entry. It is kept, because its upload may have taken hours.
     uploaded: Option<UploadedSnapshot>,
+    /// Whether the newest snapshot has disappeared from the target.
+    is_missing: bool,
     /// Separate from the target's backoff, as snapshots can fail while the target works.
-    backoff: Backoff,
-}
-
-/// Search for the site's folder, while another member is responsible.
-#[derive(Default)]
-struct FolderLookup {
-    job: Option<JoinHandle<Result<bool, TargetError>>>,
-    is_found: bool,
     backoff: Backoff,
 }
 
@@ -112,6 +115,8 @@ struct BackupTask {
     own_head: Option<Entry>,
     /// Summary of the files that this member has listed last.
     summary: Option<CatalogSummary>,
+    /// Whether the target differs from the summary, so that all files must be listed.
+    is_summary_wrong: bool,
     /// Folder with the backups of an earlier cluster, while this member warns of it.
     earlier_folder: Option<BackupTarget>,
     /// Whether the cluster key has been replaced for this task's recovery key.
@@ -120,7 +125,7 @@ struct BackupTask {
     snapshot: SnapshotUpload,
     /// Whether the last pruning has stopped at its time limit.
     is_pruning: bool,
-    lookup: FolderLookup,
+    inspection: Inspection,
     access: AccessCheck,
     /// Whether this member was responsible for backups at the last tick.
     was_responsible: bool,
@@ -143,12 +148,11 @@ impl BackupTask {
         config: BackupConfig,
         key: BackupKey,
     ) -> Self {
+        let archive = Archive::open(handle.clone(), key.clone(), service.host().data_dir());
+        let read_peer_spool = service.0.read_peer_spool.get().copied();
+
         Self {
-            archive: Arc::new(Archive::open(
-                handle.clone(),
-                key.clone(),
-                service.host().data_dir(),
-            )),
+            archive: Arc::new(archive.with_peers(read_peer_spool)),
             status: BackupStatus::new(service, &config, &handle),
             service: service.clone(),
             handle,
@@ -157,12 +161,13 @@ impl BackupTask {
             timeline: None,
             own_head: None,
             summary: None,
+            is_summary_wrong: false,
             earlier_folder: None,
             has_own_generation: false,
             target_backoff: Backoff::default(),
             snapshot: SnapshotUpload::default(),
             is_pruning: false,
-            lookup: FolderLookup::default(),
+            inspection: Inspection::default(),
             access: AccessCheck::default(),
             was_responsible: false,
             paused_listing: None,
@@ -196,6 +201,7 @@ impl BackupTask {
             self.target_backoff = Backoff::default();
             self.archive.set_responsible(is_responsible);
             self.cancel_snapshot();
+            self.inspection.cancel();
             if is_responsible {
                 self.report_last_known();
             }
@@ -221,9 +227,7 @@ impl BackupTask {
             self.status.set_saving(self.snapshot.job.is_some());
         } else if self.paused_listing.is_none() {
             self.check_name().await;
-            self.archive.discard_spool();
             self.status.set_idle();
-            self.look_for_folder().await;
         }
     }
 
@@ -232,8 +236,10 @@ impl BackupTask {
         let is_requested = self.snapshot.job.is_none() && self.status.take_snapshot_request();
         if is_requested {
             self.target_backoff = Backoff::default();
+            self.inspection.request();
         }
 
+        self.collect_inspection().await;
         if is_requested || self.next_changes <= Instant::now() {
             self.check_head().await;
         }
@@ -256,6 +262,11 @@ impl BackupTask {
             self.target_failed(BackupStep::Write, &error);
         }
         self.start_snapshot(is_requested);
+
+        if let Some(timeline) = &self.timeline {
+            let newest = timeline.snapshots.last().copied();
+            self.inspection.start(&timeline.writer, newest, &self.key);
+        }
     }
 
     /// Warns if `backup-member` names a nonexistent member, in which case no backups are saved.
@@ -340,6 +351,7 @@ impl BackupTask {
         let Some(OpenTimeline {
             writer,
             saved_state,
+            snapshots,
             ..
         }) = &mut self.timeline
         else {
@@ -349,7 +361,11 @@ impl BackupTask {
 
         let revision = archive.position().revision;
         while writer.revision() < revision && writer.append_changes(archive).await? {
-            archive.set_archived(writer.revision());
+            archive.set_archived(writer.revision()).await;
+        }
+        if writer.head == before {
+            // A compaction may be waiting for changes that were saved earlier.
+            archive.set_archived(writer.revision()).await;
         }
 
         // A change log also records the leases. If no key has changed, that takes a state.
@@ -368,7 +384,9 @@ impl BackupTask {
             self.own_head = Some(head);
             self.target_backoff = Backoff::default();
             self.status.succeeded(BackupStep::Write);
-            self.status.extend(head);
+            if !snapshots.is_empty() {
+                self.status.extend(head);
+            }
             if saves_state {
                 self.note_saved(head).await;
             }
@@ -412,10 +430,11 @@ impl BackupTask {
                 Self::with_envelope(&self.handle, rows.clone()),
             )
             .await?;
-        archive.set_archived(writer.revision());
+        archive.set_archived(writer.revision()).await;
         timeline.saved_state = Some(rows);
         self.own_head = writer.head;
         self.snapshot.uploaded = None;
+        self.snapshot.is_missing = false;
         self.snapshot.backoff = Backoff::default();
         self.status.succeeded(BackupStep::Snapshot);
         let file = writer
@@ -437,7 +456,7 @@ impl BackupTask {
         Ok(())
     }
 
-    /// Starts an upload if one is requested, if the last one has failed, or if no snapshot of the timeline is dated
+    /// Starts an upload if one is requested, if the last one has failed or is missing, or if no snapshot of the timeline is dated
     /// within the interval. Snapshots further in the future do not count, as the clock was set back.
     fn start_snapshot(&mut self, is_requested: bool) {
         let Some(timeline) = self
@@ -448,9 +467,10 @@ impl BackupTask {
             return;
         };
         let now = self.handle.time().now;
-        let is_recent = |time: &Timestamp| now.distance(*time) < self.config.interval;
+        let is_recent = |snapshot: &Entry| now.distance(snapshot.time) < self.config.interval;
         let is_needed = self.status.is_failing(BackupStep::Snapshot)
-            || !timeline.snapshot_times.iter().any(is_recent);
+            || self.snapshot.is_missing
+            || !timeline.snapshots.iter().any(is_recent);
         let is_due = is_needed && self.snapshot.backoff.has_elapsed();
 
         if is_requested || is_due {

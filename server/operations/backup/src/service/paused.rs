@@ -3,9 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use super::connect::{last_known_inventory, open_target};
+use super::connect::open_target;
 use super::error::BackupError;
-use super::site_folder::site_name;
+use super::records::{last_known_inventory, site_name};
 use super::status::BackupStep;
 use super::writer::History as _;
 use super::{BackupTask, LISTING_INTERVAL};
@@ -56,9 +56,12 @@ impl BackupTask {
             match self.list_target().await {
                 Ok(mut site) => {
                     // A directory that is not shared has the files on the backup member's host only.
-                    let listed = site
+                    let mut listed = site
                         .catalog
                         .inventory(site.folder.to_string(), self.archive.now());
+                    listed
+                        .lost
+                        .extend(last_known.iter().flat_map(|known| &known.lost));
                     self.summary = site.catalog.condense(None);
                     match last_known.filter(|_| listed.ranges.is_empty()) {
                         Some(inventory) => self.status.set_files(None, inventory),

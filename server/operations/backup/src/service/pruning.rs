@@ -9,6 +9,7 @@ use kvorum_types::Timestamp;
 use tracing::warn;
 
 use super::BackupTask;
+use super::records::replicate;
 
 /// Task record with the current [`PruneFailure`] as JSON, or `null`.
 const FAILURE_RECORD: &str = "backup-prune-failure";
@@ -60,7 +61,7 @@ impl BackupTask {
         let state = |failure: &PruneFailure| failure.is_persistent;
         if failure.as_ref().map(state) != recorded.as_ref().map(state) {
             let value = serde_json::to_vec(&failure).expect("plain data");
-            self.replicate(FAILURE_RECORD, value).await;
+            replicate(&self.handle, FAILURE_RECORD, value).await;
         }
     }
 

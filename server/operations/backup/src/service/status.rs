@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kvorum_admin_api::BackupReport;
-use kvorum_admin_api::backups::{BackupInventory, PruneFailure};
+use kvorum_admin_api::backups::{BackupInventory, LostPeriod, PruneFailure};
 use kvorum_member::MemberHandle;
 use kvorum_peer::WallClock;
 use kvorum_telemetry::metrics::families::gauge;
@@ -21,6 +21,8 @@ use crate::format::Entry;
 
 /// Backups count as stale after two snapshot intervals plus this grace period.
 const GRACE: Duration = Duration::from_secs(600);
+/// Time for which a loss is reported as recent.
+const LOSS_WARNING: Duration = Duration::from_hours(24);
 /// Interval between log messages about stale backups.
 const STALE_LOG_INTERVAL: Duration = Duration::from_secs(3600);
 
@@ -37,6 +39,10 @@ pub(super) enum BackupStep {
     Write,
     /// Upload and verify a snapshot.
     Snapshot,
+}
+
+fn is_recent(loss: &LostPeriod, now: Timestamp) -> bool {
+    now.distance(Timestamp::from_unix_ms(loss.noticed_unix_ms)) < LOSS_WARNING
 }
 
 /// Gauge that is exported only while its value is known.
@@ -263,7 +269,14 @@ impl BackupStatus {
         self.shared.files.send_replace(Some((folder, inventory)));
     }
 
-    /// Extends the range of a timeline to its new last entry, without going through all files again.
+    pub(super) fn has_losses(&self) -> bool {
+        let files = self.shared.files.borrow();
+        files
+            .as_ref()
+            .is_some_and(|(_, inventory)| !inventory.lost.is_empty())
+    }
+
+    /// Extends the range of a timeline that has a snapshot to its new last entry, without going through all files again.
     pub(super) fn extend(&self, head: Entry) {
         self.shared.files.send_modify(|files| {
             let Some((_, inventory)) = files else { return };
@@ -288,6 +301,10 @@ impl BackupStatus {
             .iter()
             .find(|snapshot| snapshot.unix_ms <= now.unix_ms());
         let latest = inventory.ranges.first();
+        let loss = inventory
+            .lost
+            .iter()
+            .max_by_key(|loss| loss.noticed_unix_ms);
 
         self.shared.report.send_modify(|report| {
             let report = self.get_or_init(report);
@@ -296,6 +313,7 @@ impl BackupStatus {
             report.latest_unix_ms = latest.map(|range| range.to_unix_ms.unsigned_abs());
             report.folder = Some(inventory.folder.clone());
             report.is_last_known = inventory.is_last_known;
+            report.recent_loss = loss.copied().filter(|loss| is_recent(loss, now));
         });
     }
 
@@ -319,6 +337,7 @@ impl BackupStatus {
             .get_or_init(&mut self.shared.report.borrow().clone())
             .clone();
         report.pending_files = spooled as u64;
+        report.recent_loss = report.recent_loss.filter(|loss| is_recent(loss, now));
 
         let verified = report.verified_unix_ms.map(Timestamp::from_unsigned_ms);
         let age = now.since(verified.unwrap_or(since));

@@ -5,6 +5,7 @@
 use kvorum_core::console::RECORD_BYTES_MAX;
 
 use super::BackupTask;
+use super::records::replicate;
 use crate::catalog::CatalogSummary;
 
 /// Maximum number of records. Each holds the summary of several hundred snapshots.
@@ -35,7 +36,7 @@ impl BackupTask {
         for (name, part) in names.iter().zip(encoded.chunks(RECORD_BYTES_MAX)) {
             let saved = self.handle.settings().record(name);
             if saved.is_none_or(|(_, saved)| saved[..] != *part) {
-                self.replicate(name, part.to_vec()).await;
+                replicate(&self.handle, name, part.to_vec()).await;
             }
         }
     }

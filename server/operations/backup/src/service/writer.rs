@@ -36,6 +36,12 @@ pub(super) trait History {
     /// Like [`records`](Self::records), with their times and leases.
     async fn changes(&self, from: i64) -> Result<ChangeLog, Error>;
 
+    /// Like [`records`](Self::records), for changes that this member has compacted. Returns `None` if no member has them.
+    /// Afterward, this member has them too.
+    async fn fetch(&self, _from: i64) -> Result<Option<Vec<Record>>, BackupError> {
+        Ok(None)
+    }
+
     /// Returns the leases that exist now, or `None` if they cannot be listed. It may lack some, but has no ended one.
     async fn leases(&self) -> Option<LeaseTable>;
 
@@ -53,14 +59,17 @@ pub(super) trait History {
     fn now(&self) -> Timestamp;
 
     /// Returns `true` if this history has passed through `earlier`, and still has all changes since.
-    async fn continues(&self, mut earlier: HistoryPosition) -> Result<bool, Error> {
+    async fn continues(&self, mut earlier: HistoryPosition) -> Result<bool, BackupError> {
         let current = self.position();
         while earlier.revision < current.revision {
             let page = match self.records(earlier.revision + 1).await {
-                Err(Error::Compacted) => return Ok(false),
+                Err(Error::Compacted) => match self.fetch(earlier.revision + 1).await? {
+                    Some(records) => records,
+                    None => return Ok(false),
+                },
                 // These revisions existed a moment ago, so a snapshot from the leader has just replaced the store.
                 // Fail, so that the caller retries.
-                Ok(records) if records.is_empty() => return Err(Error::Timeout),
+                Ok(records) if records.is_empty() => return Err(Error::Timeout.into()),
                 records => records?,
             };
             let records = page
@@ -169,6 +178,16 @@ impl Writer {
                 .catalog
                 .entries()
                 .for_each(|entry| writer.site.catalog.add(*entry));
+
+            // The earlier timeline gets the changes that it lacks, which are many if the target was unavailable.
+            let branch = branch_to_continue(&writer.site.catalog, own_head);
+            let revision = writer.revision();
+            writer.resume(branch.as_ref(), history).await?;
+            while writer.revision() < revision && writer.append_changes(history).await? {}
+
+            writer.timeline = new_timeline;
+            writer.head = None;
+            writer.leases = None;
             let entry = writer.next_entry(history, EntryKind::Handover);
             writer.append_encrypted(history, entry, &handover).await?;
             return Ok(writer);
@@ -185,14 +204,24 @@ impl Writer {
             branch = branch_to_continue(&writer.site.catalog, own_head);
         }
 
-        if let Some(head) = branch.as_ref().map(Timeline::head)
+        writer.resume(branch.as_ref(), history).await?;
+        Ok(writer)
+    }
+
+    /// Moves to the end of `branch`, if this history has passed through it.
+    async fn resume(
+        &mut self,
+        branch: Option<&Timeline>,
+        history: &impl History,
+    ) -> Result<(), BackupError> {
+        if let Some(head) = branch.map(Timeline::head)
             && history.continues(salted(head.end, history)).await?
         {
-            writer.timeline = head.timeline;
-            writer.position = salted(head.end, history);
-            writer.head = Some(head);
+            self.timeline = head.timeline;
+            self.position = salted(head.end, history);
+            self.head = Some(head);
         }
-        Ok(writer)
+        Ok(())
     }
 
     /// Starts `new_timeline` instead if the opened one has a revocation or a lockout that `ca` lacks. Neither creates a
@@ -239,15 +268,10 @@ impl Writer {
     }
 
     /// Returns the timeline's snapshots, oldest first.
-    fn snapshots(&self) -> Vec<Entry> {
+    pub(super) fn snapshots(&self) -> Vec<Entry> {
         let timelines = self.site.catalog.timelines().into_iter();
         let own = timelines.filter(|timeline| Some(timeline.head()) == self.head);
         own.flat_map(|timeline| timeline.snapshots).collect()
-    }
-
-    /// Returns the times of the timeline's snapshots.
-    pub(super) fn snapshot_times(&self) -> Vec<Timestamp> {
-        self.snapshots().iter().map(|entry| entry.time).collect()
     }
 
     /// Returns the first revision that can be restored from the timeline.

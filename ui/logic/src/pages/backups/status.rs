@@ -21,10 +21,16 @@ pub fn assess(overview: &BackupOverview) -> (&'static str, Option<String>) {
         .filter(|failure| failure.is_persistent && !overview.is_immutable)
         .map(|failure| format!("expired backups cannot be deleted: {}", failure.error));
 
+    let loss = report.recent_loss.map(|loss| {
+        let [first, last] = [loss.from_revision, loss.to_revision].map(format::signed);
+        format!("revisions {first} to {last} cannot be restored")
+    });
+
     let word = match (&report.last_error, report.verified_unix_ms) {
         _ if report.is_paused => "Paused",
         (Some(_), _) => "Failing",
         _ if report.is_stale => "Stale",
+        _ if loss.is_some() => "Gap",
         (None, None) => "Starting",
         _ if report.is_last_known => "Starting",
         _ if prune_problem.is_some() => "Not pruned",
@@ -38,13 +44,13 @@ pub fn assess(overview: &BackupOverview) -> (&'static str, Option<String>) {
             0 => problem.clone(),
             _ => format!("{problem}; {waiting} waiting on the member"),
         });
-    (word, problem.or(prune_problem))
+    (word, problem.or(loss).or(prune_problem))
 }
 
 #[cfg(test)]
 mod tests {
     use kvorum_admin_api::BackupReport;
-    use kvorum_admin_api::backups::{BackupState, PruneFailure};
+    use kvorum_admin_api::backups::{BackupState, LostPeriod, PruneFailure};
 
     use super::*;
 
@@ -83,6 +89,16 @@ mod tests {
 
         overview.is_immutable = true;
         assert_eq!(assess(&overview), ("Healthy", None));
+    }
+
+    #[test]
+    fn recent_loss_is_not_healthy() {
+        let report = BackupReport {
+            verified_unix_ms: Some(1000),
+            recent_loss: Some(LostPeriod::default()),
+            ..BackupReport::default()
+        };
+        assert_eq!(assess(&overview(report)).0, "Gap");
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use kvorum_core::backend::RecoveredState;
 use kvorum_core::compactor::CompactionPolicy;
-use kvorum_core::state_machine::{interrupted_compaction, restored_compact_revision};
+use kvorum_core::state_machine::{interrupted_compaction, restored_finished_compaction};
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 
 /// Value of `removed_to` while a snapshot replaces the state.
@@ -27,7 +27,8 @@ pub(crate) struct Compactions {
     scheduled: AtomicI64,
     /// The store thread has taken a compaction, and has not removed all of its records.
     is_running: AtomicBool,
-    /// First revision that backups still need; compactions at or above it wait.
+    /// First revision that backups still need; compactions at or above it wait. The backup service starts after the
+    /// store thread, so all revisions count as needed until it has named one.
     needed_from: AtomicI64,
     /// Latest revision whose changes a compaction may have removed.
     removed_to: AtomicI64,
@@ -45,9 +46,10 @@ impl Compactions {
         Self {
             scheduled: AtomicI64::new(interrupted_compaction(restored).unwrap_or(0)),
             is_running: AtomicBool::new(false),
-            needed_from: AtomicI64::new(0),
-            // Even an interrupted compaction may have removed some changes, so treat the last scheduled one as complete.
-            removed_to: AtomicI64::new(restored_compact_revision(restored).unwrap_or(0)),
+            needed_from: AtomicI64::new(1),
+            // An interrupted compaction may have been waiting for the backups. If it had begun, they no longer need what it
+            // has removed.
+            removed_to: AtomicI64::new(restored_finished_compaction(restored).unwrap_or(0)),
             finished: watch::Sender::new(0),
             for_space: Arc::default(),
             is_space_needed: AtomicBool::new(false),
@@ -83,9 +85,9 @@ impl Compactions {
 
     /// Returns `true` if a compaction at `at` may start to remove records, and then announces that. History readers
     /// check the announcement after they have read, so it must precede the first removal.
-    pub(crate) fn begin_removal(&self, at: i64) -> bool {
+    pub(crate) fn begin_removal(&self, at: i64, has_backups: bool) -> bool {
         let needed_from = self.needed_from.load(Ordering::SeqCst);
-        let may_begin = needed_from == 0 || at < needed_from;
+        let may_begin = !has_backups || needed_from == 0 || at < needed_from;
         if may_begin {
             self.removed_to.store(at, Ordering::SeqCst);
         }

@@ -456,6 +456,17 @@ fn persistent_prune_failure_warns_until_dismissed() {
 }
 
 #[test]
+fn takeover_without_backups_warns_until_dismissed() {
+    let mut cluster = Cluster::new();
+    cluster.reports[1].is_taken_over = true;
+    assert_eq!(cluster.evaluate(), ["No backups"]);
+
+    cluster.dismissed.push("no-backups".to_owned());
+    assert!(cluster.evaluate().is_empty());
+    assert!(cluster.check(CheckName::NoBackups).is_dismissed);
+}
+
+#[test]
 fn backups_are_unknown_while_running_member_does_not_report() {
     let mut cluster = Cluster::new();
     cluster.reports[0].has_backup_target = true;

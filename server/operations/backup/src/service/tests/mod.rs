@@ -25,6 +25,7 @@ use kvorum_proto::kvorumpb::Revocation;
 use kvorum_proto::kvorumpb::revocation::Subject;
 use kvorum_proto::mvccpb::KeyValue;
 use kvorum_test_support::{Rng, TempDir, seed};
+use kvorum_types::Timestamp;
 use prost::Message as _;
 
 use super::*;

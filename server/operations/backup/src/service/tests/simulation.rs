@@ -18,7 +18,7 @@ use kvorum_types::Timestamp;
 use object_store::memory::InMemory;
 
 use crate::backup_target::{BackupTarget, NameRange};
-use crate::catalog::{CatalogSummary, RestorePlan, RestorePoint};
+use crate::catalog::{CatalogSummary, Comparison, FileIndex, RestorePlan, RestorePoint};
 use crate::format::{
     BackupFile, ChangeLog, DecryptionKeys, Digest, Entry, LeaseTable, SnapshotFile, TimelineId,
 };
@@ -114,7 +114,7 @@ impl History for Store {
 struct ComparesRevisions<'a>(&'a Store);
 
 impl History for ComparesRevisions<'_> {
-    async fn continues(&self, earlier: HistoryPosition) -> Result<bool, Error> {
+    async fn continues(&self, earlier: HistoryPosition) -> Result<bool, BackupError> {
         Ok((self.0.compacted..=self.position().revision).contains(&earlier.revision))
     }
 
@@ -494,6 +494,25 @@ impl World {
             [&full, &writer.site.catalog].map(|catalog| catalog.inventory(String::new(), self.now));
         if listed != summarized {
             return Err(format!("the summary shows {summarized:?} for {listed:?}"));
+        }
+
+        // The summary notices the loss of any entry, also of one that it has left out.
+        let catalog = &writer.site.catalog;
+        let entries: Vec<Entry> = full.entries().copied().collect();
+        for missing in [None, entries.get(needed.len() / 3).copied()] {
+            let mut files = FileIndex::new(catalog);
+            for file in &needed {
+                if Some(*file) != missing.map(BackupFile::Entry) {
+                    files.add(*file, |entry| entries.contains(entry));
+                }
+            }
+
+            let comparison = catalog.compare(&files);
+            if (comparison == Comparison::IsMissingFiles) != missing.is_some() {
+                return Err(format!(
+                    "the comparison is {comparison:?} without {missing:?}"
+                ));
+            }
         }
 
         let since = self.now - Duration::from_secs(self.random.u64(..RETENTION.as_secs()));
