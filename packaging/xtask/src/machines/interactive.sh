@@ -52,12 +52,12 @@ on b '! find /etc/systemd | grep kvorum && ! systemctl is-active kvorum-cert-ren
 on a "$request/range -d '{\"key\":\"YQ==\"}' | grep Yg=="
 echo 'machines: survived a power cut, an upgrade, and the purge of one member'
 
-on a 'install -d -o kvorum /mnt/backups
-    kvorum backup setup /mnt/backups --member a --recovery-key /root/recovery.key
+on a 'install -d -o kvorum /mnt/backups/kvorum
+    kvorum backup setup /mnt/backups/kvorum --member a --recovery-key /root/recovery.key
     until kvorum status | grep "last verified 2"; do sleep 0.2; done'
 cut_power c
 on a 'systemctl stop kvorum'
-on a 'kvorum restore --from /mnt/backups --recovery-key /root/recovery.key --original-is-gone --replace-files'
+on a 'kvorum restore --from /mnt/backups/kvorum --recovery-key /root/recovery.key --original-is-gone --replace-files'
 on a "$request/range -d '{\"key\":\"YQ==\"}' | grep Yg=="
 boot c
 on c "systemctl stop kvorum; $(on a 'kvorum token create') --replace-files"

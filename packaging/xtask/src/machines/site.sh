@@ -116,7 +116,7 @@ on kv1 "cd $clients; mv till till.saved; mkdir -m 700 /root/private; touch /root
 admin kv1 "$create_backup_keys"
 cp "$dir/kv1/root/recovery.key" "$dir/kv1/root/backup.key" "$files"
 {
-    block $manual/declared-cluster.md 'Applications, backups and notifications' toml | sed -n -e 's|/mnt/backups|s3://backups/site|' -e '/^backup/p'
+    block $manual/declared-cluster.md 'Applications, backups and notifications' toml | sed -n -e 's|/mnt/backups/kvorum|s3://backups/site|' -e '/^backup/p'
     cat "$files/kvorum.toml"
 } >"$dir/kvorum.toml"
 mv "$dir/kvorum.toml" "$files"

@@ -158,7 +158,7 @@ serve_s3
 dpkg-deb --extract "$PREVIOUS_PACKAGE" "$dir/previous"
 (cd "$files" && PATH=$dir/previous/usr/bin:$PATH && eval "$create_backup_keys")
 {
-    block $manual/declared-cluster.md 'Applications, backups and notifications' toml | sed -n -e 's|/mnt/backups|s3://backups/site|' -e '/^backup/p'
+    block $manual/declared-cluster.md 'Applications, backups and notifications' toml | sed -n -e 's|/mnt/backups/kvorum|s3://backups/site|' -e '/^backup/p'
     block README.md 'A site from one file' toml
 } >"$files/kvorum.toml"
 

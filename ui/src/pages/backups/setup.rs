@@ -78,7 +78,9 @@ fn target_fields(overview: &BackupOverview) -> Vec<FormField> {
     };
 
     let mut s3_fields = vec![
-        FormField::text(BUCKET, "Bucket").value(bucket),
+        FormField::text(BUCKET, "Bucket")
+            .value(bucket)
+            .hint("Needs a lifecycle rule that expires noncurrent versions and aborts incomplete uploads."),
         FormField::text(FOLDER, "Path prefix")
             .value(folder)
             .optional(),

@@ -153,7 +153,7 @@ impl MaintenanceHandle<'_> {
         all.extend(rows(self.handle.auth().store().to_metadata_writes()));
 
         if self.handle.feature_level().level >= FeatureLevel::V0_6 {
-            let members = ClusterMembership::initial(self.handle.members().into_iter());
+            let members = ClusterMembership::initial(self.handle.members());
             all.extend(rows(members.to_metadata_writes()));
         }
         all
