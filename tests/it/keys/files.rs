@@ -218,7 +218,7 @@ fn pipeline_deploys_with_the_certificate_of_an_application() {
         "keys list /bank/",
         "keys import config --prefix /bank/",
         "keys copy /bank/pin /shop/pin --yes",
-        "status",
+        "member list",
     ] {
         let (is_ok, result) = remote(&deploy, line);
         assert!(
