@@ -3,6 +3,7 @@
 //! `list` has the expected metrics, and `text` parses a scrape.
 
 mod list;
+mod sites;
 pub(crate) mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
