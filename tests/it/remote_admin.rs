@@ -236,6 +236,7 @@ fn manage_access(session: &mut Session) {
 
     session.ok("app add till --prefix /till/");
     session.ok("admin add ada");
+    assert!(first_word(&session.ok("access"), "issued by user \"boss\"") == "ada");
     for line in ["app renew till", "admin renew ada"] {
         succeeded(&session.administrator.run(line)).expect("a certificate renews itself");
     }

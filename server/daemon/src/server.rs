@@ -92,6 +92,9 @@ pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExi
     let options = server_options(&settings, certificates.as_ref(), &admin_api)?;
     let mut live = LiveSettings::new(&settings, read, certificates.as_ref());
     let tls = live.client_tls(certificates.as_ref());
+    let authenticator = certificates
+        .as_ref()
+        .map(|manager| manager.listeners.authenticator.clone());
     let console_certificate =
         console_server::ConsoleCertificate::new(&settings, &urls, certificates.as_ref())?;
     live.add_console(console_certificate.as_ref());
@@ -131,6 +134,7 @@ pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExi
             host: launch::host_info(&settings).into(),
             executable: Arc::clone(&executable),
             read_log: logging::read_recent,
+            authenticator,
             backups: backup_service.subscribe(),
             backup_service,
         };

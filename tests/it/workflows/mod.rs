@@ -2,6 +2,7 @@
 //! quorum loss, upgrading, and collecting a support bundle.
 
 mod access;
+mod access_list;
 mod applications;
 mod backup_faults;
 mod demo;

@@ -7,6 +7,7 @@
 #[macro_use(eprintln)]
 extern crate kvorum_ctl;
 
+mod access;
 mod admin;
 mod app;
 mod backup;
@@ -153,6 +154,8 @@ pub(crate) enum Command {
     Notify(notify::NotifyCommand),
     /// Restart the members into a newly installed version
     Upgrade(upgrade::UpgradeArgs),
+    /// Show everyone who can get in, with their rights and credentials
+    Access(access::AccessArgs),
     /// Issue administrator certificates, and recover console access
     #[command(subcommand)]
     Admin(admin::AdminCommand),
@@ -199,6 +202,7 @@ impl Command {
             Self::Config(command) => report(command.run()),
             Self::Notify(command) => report(command.run()),
             Self::Upgrade(args) => report(args.run()),
+            Self::Access(args) => report(args.run()),
             Self::Admin(command) => report(command.run()),
             Self::App(command) => report(command.run()),
             Self::Cert(command) => report(command.run()),

@@ -1,5 +1,6 @@
 //! All endpoints of the admin API. Their access rules and handlers are in the route table of `admin-http`.
 
+use crate::access_list::AccessList;
 use crate::applications::{
     ApplicationCredentials, ApplicationsResponse, CreateApplicationRequest,
     DeleteApplicationRequest, GrantAccessRequest, ReissueCredentialsRequest, SetupProgress,
@@ -296,6 +297,8 @@ endpoints! {
     CancelWatch: Post "/watches/cancel" (CancelWatchRequest) -> Empty;
 
     // Users and applications
+    /// Everyone who can get in, with their rights and credentials
+    ListAccess: Get "/access" (Empty) -> AccessList, compressed;
     /// Users and roles
     ListUsers: Get "/users" (Empty) -> UsersResponse;
     /// Explains whether a user may read and write keys

@@ -10,6 +10,7 @@
 
 #![warn(missing_docs)]
 
+pub mod access_list;
 mod assessment;
 pub mod availability;
 pub mod backups;

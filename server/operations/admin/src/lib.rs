@@ -5,6 +5,7 @@
 //! Start reading at [`Admin`]. Each operation is a function of its feature's module that takes the `Admin`, and an
 //! [`Actor`] if it changes something and is therefore audited. Data from other members comes from [`queries`].
 
+pub mod access_list;
 pub mod applications;
 pub mod audit;
 pub mod availability;

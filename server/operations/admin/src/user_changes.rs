@@ -31,10 +31,10 @@ pub async fn change(admin: Admin, actor: Actor, change: UserChange) -> Result<()
 
 async fn delete(admin: &Admin, actor: &Actor, name: &str) -> Result<(), AdminError> {
     admin.require_quorum().await?;
-    let store = auth_store(&admin.member, actor)?;
-    store
-        .user(name)
-        .ok_or_else(|| api_error(Error::UserNotFound))?;
+    auth_store(&admin.member, actor)?;
+    if !removal::is_in_use(admin, name) {
+        return Err(api_error(Error::UserNotFound));
+    }
     admin.check_not_declared(name, "remove")?;
 
     removal::remove(admin, name).await

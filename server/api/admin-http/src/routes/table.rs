@@ -173,6 +173,7 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_body(CancelWatch, Root, watches::cancel),
 
     // Users and applications
+    with_query(ListAccess, Root, users::list_access),
     with_query(ListUsers, Root, users::list),
     with_query(ExplainAccess, Root, users::access),
     with_body(ChangeUsers, Root, admin::user_changes::change),

@@ -89,6 +89,7 @@ fn process_info() -> ProcessInfo {
         host: Arc::default(),
         executable: Arc::default(),
         read_log: echo,
+        authenticator: None,
         backup_service: kvorum_backup::BackupService::default(),
         backups: watch::channel(None).1,
     }

@@ -23,7 +23,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Manage",
         &[
-            "member", "token", "config", "upgrade", "admin", "cert", "ca",
+            "member", "token", "config", "upgrade", "access", "admin", "cert", "ca",
         ],
     ),
     (

@@ -332,7 +332,7 @@ impl Accounts<'_> {
                  add {name}` and no flags for the access"
             )
         } else if store.user(name).is_some() {
-            format!("user {name} already exists: manage it under Users and roles")
+            format!("user {name} already exists: manage it under Access")
         } else if self.member.ca_state().is_user_revoked(name) {
             format!("user {name} is revoked: run `kvorum cert unrevoke --user={name}`")
         } else {

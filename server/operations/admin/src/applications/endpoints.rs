@@ -47,7 +47,7 @@ fn auth_advice(users: &AuthStore) -> String {
 
     format!(
         "A password is accepted only while authentication is on, and it is off. Turning it on locks out clients without a \
-         user and a role. Use Users and roles in the console, or run `{}`.",
+         user and a role. Use Access > Roles in the console, or run `{}`.",
         needed.join(" && ")
     )
 }

@@ -25,7 +25,7 @@ use crate::session_epoch;
 
 pub(crate) use status::key_summary;
 pub use status::status;
-pub(crate) use status::{issuer, origin};
+pub(crate) use status::{issuer, origin, token_summary};
 
 /// Creates a join token. Its text cannot be retrieved again.
 pub async fn create_token(

@@ -66,7 +66,7 @@ fn describe(handle: &MemberHandle, ca_state: &CaState, is_stale: bool) -> Cluste
     ClusterCaStatus {
         domain: format!("{:x}", ca_state.trust_domain()),
         roots: roots(ca_state),
-        tokens: tokens.into_iter().map(token).collect(),
+        tokens: tokens.into_iter().map(token_summary).collect(),
         revocations,
         rotation: rotation(handle, ca_state, &members),
         certificates,
@@ -241,7 +241,7 @@ fn hex(serial: &Bytes) -> String {
     Serial::from_bytes(serial).to_string()
 }
 
-fn token(token: &JoinToken) -> JoinTokenSummary {
+pub(crate) fn token_summary(token: &JoinToken) -> JoinTokenSummary {
     let state = if !token.key_sha256.is_empty() {
         TokenState::Used
     } else if token.expires_unix_s <= Timestamp::now().unix_s() {

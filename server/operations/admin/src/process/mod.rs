@@ -12,6 +12,7 @@ use kvorum_admin_api::applications::GrantAccessRequest;
 use kvorum_admin_api::{BackupReport, LogPage, LogRequest, SettingReport};
 use kvorum_backup::BackupService;
 use kvorum_proto::kvorumpb::UserSection;
+use kvorum_trust::ClientCertAuthenticator;
 use tokio::sync::watch;
 
 use crate::process::executable::Executable;
@@ -73,6 +74,8 @@ pub struct ProcessInfo {
     pub executable: Arc<Executable>,
     /// Returns the latest lines of the log. Must not block.
     pub read_log: fn(&LogRequest) -> LogPage,
+    /// Knows which keys have connected to this member; `None` without a cluster CA.
+    pub authenticator: Option<ClientCertAuthenticator>,
     /// The backup service.
     pub backup_service: BackupService,
     /// Backup status; `None` while this member is not taking backups.

@@ -1,6 +1,7 @@
 //! Queries that each member serves from its local state. They are sent to all members concurrently, and need no
 //! quorum.
 
+pub(crate) mod access;
 pub mod backups;
 pub mod deliveries;
 pub(crate) mod disk;
@@ -35,6 +36,7 @@ use crate::process::executable::{PROBE_TIMEOUT, UpgradeReport};
 use crate::process::host::ClientTls;
 use crate::process::member_health::MemberHealth;
 use crate::process::notifications::OutageReport;
+use crate::queries::access::AccessReport;
 use crate::queries::backups::BackupRequest;
 use crate::queries::recovery::RecoveryReport;
 use query::{QueryResult, queries};
@@ -82,6 +84,8 @@ queries! {
         pub(crate) Recovery -> RecoveryReport;
         /// The installed binary and the member's health.
         pub(crate) Upgrade -> UpgradeReport;
+        /// The member's listeners, and the last uses of keys and names.
+        pub(crate) Access -> AccessReport;
         /// Which clients the member admits.
         pub(crate) ClientListener -> ClientTls;
         /// Drains the member and executes the installed binary. The sender has checked the quorum.
@@ -242,6 +246,7 @@ async fn serve_locally(
         MemberQuery::Recovery => Recovery::reply(RecoveryReport::new(handle, process)),
         MemberQuery::Log(Log { request }) => Log::reply((process.read_log)(&request)),
         MemberQuery::Upgrade => Upgrade::reply(process.executable.report(handle).await),
+        MemberQuery::Access => Access::reply(AccessReport::new(handle, process)),
         MemberQuery::ClientListener => ClientListener::reply(process.host.client_tls),
         MemberQuery::Restart => {
             process.executable.request_restart(handle).await?;

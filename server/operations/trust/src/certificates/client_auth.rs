@@ -99,6 +99,12 @@ pub struct ClientCertAuthenticator {
 }
 
 impl ClientCertAuthenticator {
+    /// Returns the digest of each key that was connected in the last day, with the last time at which it was.
+    #[must_use]
+    pub fn last_connections(&self, now: Timestamp) -> Vec<([u8; 32], Timestamp)> {
+        self.in_use.last_connections(now)
+    }
+
     /// Verifies the certificate chain from a handshake with `address`, and returns the client.
     pub fn identify(
         &self,

@@ -87,6 +87,12 @@ impl KeysInUse {
         used.connections.clone()
     }
 
+    pub(crate) fn last_connections(&self, now: Timestamp) -> Vec<([u8; 32], Timestamp)> {
+        let last_open = |used: &KeyUse| if used.is_open() { now } else { used.last_open };
+        let uses = self.0.lock();
+        Vec::from_iter(uses.iter().map(|(digest, used)| (*digest, last_open(used))))
+    }
+
     /// Updates the metric, and describes the keys in use whose access ends soon.
     pub(crate) fn report_expiry(
         &self,

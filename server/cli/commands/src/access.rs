@@ -1,0 +1,85 @@
+//! `kvorum access`: everyone who can get in.
+
+use anyhow::Result;
+use clap::Args;
+use kvorum_admin_api::access_list::{AccessCredential, AccessEntry, AccessLevel, AccessList};
+use kvorum_admin_api::endpoints;
+use kvorum_types::Timestamp;
+
+use crate::client::EndpointArgs;
+use crate::output::escape::escape_for_terminal;
+use crate::output::report::{JsonFlag, table};
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Prints one line for each credential. To end all access under a name, run `kvorum user delete NAME`, or delete\n\
+                  its section in kvorum.toml. To end one credential, run `kvorum cert revoke ID` or `kvorum token revoke ID`."
+)]
+pub(crate) struct AccessArgs {
+    #[command(flatten)]
+    cluster: EndpointArgs,
+    #[command(flatten)]
+    json: JsonFlag,
+}
+
+impl AccessArgs {
+    pub(crate) fn run(self) -> Result<String> {
+        let list = self.cluster.client()?.get(endpoints::ListAccess)?;
+        self.json.render(&list, describe)
+    }
+}
+
+fn describe(list: &AccessList) -> String {
+    let mut rows = Vec::new();
+    for entry in &list.entries {
+        if entry.credentials.is_empty() {
+            rows.push(row(entry, None));
+        }
+        rows.extend(entry.credentials.iter().map(|held| row(entry, Some(held))));
+    }
+
+    let header = [
+        "NAME",
+        "ACCESS",
+        "CREDENTIAL",
+        "ID",
+        "EXPIRES",
+        "LAST USE",
+        "ORIGIN",
+    ];
+    let notes = escape_for_terminal(&list.notes().join(" "));
+    format!("{}\n{notes}\n", table(header, rows))
+}
+
+fn row(entry: &AccessEntry, credential: Option<&AccessCredential>) -> [String; 7] {
+    let time = |unix_s: i64| Timestamp::from_unix_s(unix_s).to_string();
+    let expiry = |held: &AccessCredential| match held.expires_unix_s {
+        Some(unix_s) if held.is_renewable => format!("{}, renewable", time(unix_s)),
+        Some(unix_s) => time(unix_s),
+        None => held.describe_open_end().to_owned(),
+    };
+    let text = |describe: &dyn Fn(&AccessCredential) -> String| {
+        credential.map(describe).unwrap_or_default()
+    };
+    let none = if entry.is_revoked { "revoked" } else { "none" };
+
+    [
+        entry.label(),
+        describe_access(entry),
+        credential.map_or(none, |held| held.kind.noun()).to_owned(),
+        text(&|held| held.id.clone()),
+        text(&expiry),
+        entry.last_used_unix_s.map(time).unwrap_or_default(),
+        text(&AccessCredential::describe_origin),
+    ]
+}
+
+fn describe_access(entry: &AccessEntry) -> String {
+    match (entry.level, entry.describe_permissions()) {
+        (AccessLevel::Administrator, _) => "administrator".to_owned(),
+        (AccessLevel::Observer, keys) if keys.is_empty() => "observer".to_owned(),
+        (AccessLevel::Observer, keys) => format!("observer; {keys}"),
+        (AccessLevel::Keys, keys) if keys.is_empty() => "no keys".to_owned(),
+        (AccessLevel::Keys, keys) => keys,
+    }
+}
