@@ -69,7 +69,7 @@ await check("signs in", async () => {
 const FORMS = [
   ["access", "/applications?name=shop", () => button("Change access").click()],
   ["roles", "/users", () => button("Edit roles: root").click()],
-  ["holders", "/users", () => button("Edit users: ops").click()],
+  ["holders", "/users?view=roles", () => button("Edit users: ops").click()],
   ["setting", "/settings", () => button("Edit: History retention").click()],
   ["backups", "/backups", () => anchor("Edit settings").click()],
   ["channel", "/notifications", () => button("Edit: hook").click()],
@@ -91,6 +91,21 @@ for (const [name] of FORMS) {
     expect(sent.length === 0, sent.join("\n"));
   });
 }
+
+await check("a new application rejects a wildcard, and ignores blank lines", async () => {
+  await page.goto(`${base}/applications`);
+  await button("New application").click();
+  await field("Name").fill("till");
+  await field("Key prefix").fill("/till/*");
+  await button("Create").click();
+  await dialog.getByText("Enter a prefix without a wildcard").waitFor();
+  await field("Key prefix").fill("/till/\n\n /flags/ \n");
+  await button("Create").click();
+  await button("Done").waitFor();
+  expect(!(await dialog.innerText()).includes("`"), "the dialog shows backticks");
+  await button("Done").click();
+  await page.getByRole("row", { name: /^till .*\/flags\/, \/till\// }).waitFor();
+});
 
 await check("a new prefix leaves the access to the others as it is", async () => {
   await open("access");

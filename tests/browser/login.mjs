@@ -239,7 +239,7 @@ await check("returns to the same page after the session is terminated", async ()
       data: "{}",
     });
     expect(response.ok(), `sign-out returned ${response.status()} for a session ID of ${own.length} digits`);
-    await page.getByText("Your session has expired").waitFor({ timeout: 20_000 });
+    await page.getByText("Your session has ended").waitFor({ timeout: 20_000 });
     await capture("expired");
     await signIn();
     await heading("Keys").waitFor();

@@ -1,4 +1,4 @@
-// Users page: grants a permission to a role and the role to a user, then checks the user's access.
+// Access page: grants a permission to a role and the role to a user, checks the user's access, and ends it.
 
 import { chooseRowAction, pageHeading } from "./browser.mjs";
 import { check, expect } from "./checks.mjs";
@@ -16,17 +16,27 @@ export async function checkUsers(browser, base, capture) {
     await dialog.getByRole("button", { name, exact: true }).click();
     await dialog.waitFor({ state: "hidden" });
   };
-  const names = () => page.getByRole("region", { name: "Users", exact: true }).locator("tbody td:first-child").allInnerTexts();
+  const names = () => page.getByRole("region", { name: "Everyone", exact: true }).locator("tbody td:first-child").allInnerTexts();
 
   await check("adds a role and grants a permission", async () => {
     await page.goto(base);
     await pageHeading(page, "Overview").waitFor();
     await page.keyboard.press("g");
     await page.keyboard.press("u");
+    await link("Roles").click();
     await button("Add role").click();
-    await field("Role name").fill("tour");
-    await field("Prefix").fill("app/");
+    await field("Role name").fill(" tour ");
+    await field("Prefix").fill("app/ ");
     const notes = [await capture("users-add-role")];
+
+    // The role is added, and its permission is not. The same form then succeeds.
+    const change = "**/admin/v1/users/change";
+    await page.route(change, (route) => (route.request().postData().includes("grant_permission") ? route.abort() : route.continue()));
+    await browser.expectingErrors(async () => {
+      await dialog.getByRole("button", { name: "Add role" }).click();
+      await dialog.getByText("already applied: etcdctl role add tour").waitFor();
+    }, /ERR_FAILED/);
+    await page.unroute(change);
     await confirm("Add role", "etcdctl role add tour && etcdctl role grant-permission tour readwrite app/ --prefix");
     await link("tour").click();
     await page.getByRole("cell", { name: "app/…", exact: true }).waitFor();
@@ -61,15 +71,16 @@ export async function checkUsers(browser, base, capture) {
   });
 
   await check("sorts and filters the users", async () => {
-    const byName = page.getByRole("region", { name: "Users", exact: true }).getByRole("button", { name: "Name" });
+    const byName = page.getByRole("region", { name: "Everyone", exact: true }).getByRole("button", { name: "Name" });
     await byName.click();
     await byName.click();
     await page.locator('th[aria-sort="descending"]').waitFor();
-    expect(`${await names()}` === "root,eve", `${await names()}`);
-    await field("Filter Users").fill("TOUR");
+    expect(`${await names()}`.startsWith("root,eve"), `${await names()}`);
+    expect((await button("More actions: root").count()) === 0, "root can be deleted");
+    await field("Filter").fill("TOUR");
     await button("Edit roles: root").waitFor({ state: "detached" });
     expect(`${await names()}` === "eve", `${await names()}`);
-    await field("Filter Users").fill("");
+    await field("Filter").fill("");
   });
 
   await check("guards the last administrator's root role", async () => {
@@ -82,6 +93,7 @@ export async function checkUsers(browser, base, capture) {
   });
 
   await check("access check names the granting role", async () => {
+    await link("Roles").click();
     const key = page.getByLabel("Key or prefix");
     await field("User").selectOption("eve");
     await key.fill("app/config");
@@ -102,16 +114,35 @@ export async function checkUsers(browser, base, capture) {
     return auditResult;
   });
 
+  await check("adds an observer, and lists its credentials", async () => {
+    await page.goto(`${base}/users?add=1`);
+    await field("Username").fill("olga");
+    await dialog.getByLabel("Access", { exact: true }).selectOption("observer");
+    await dialog.getByRole("button", { name: "Add user" }).click();
+    await button("Done").click();
+    await page.getByRole("row", { name: /^olga Observer Password Never/ }).waitFor();
+    await link("olga").click();
+    await page.getByRole("row", { name: /^Password/ }).waitFor();
+    const note = await capture("users-credentials");
+    await link("Back to everyone").click();
+    await chooseRowAction(page, "Delete", "olga");
+    await confirm("Delete", "etcdctl user delete olga");
+    await link("olga").waitFor({ state: "detached" });
+    return note;
+  });
+
   await check("revokes a role, and deletes a user and a role", async () => {
     // An open access check would report that its user no longer exists.
-    await page.goto(page.url().split("?")[0]);
+    await page.goto(`${base}/users?view=roles`);
     await button("Edit users: tour").click();
     await dialog.getByLabel("eve").uncheck();
     await confirm("Save", "etcdctl user revoke-role eve tour");
-    await page.getByRole("row", { name: /^eve .* none/ }).waitFor();
+    await link("Everyone").click();
+    await page.getByRole("row", { name: /^eve No keys Password/ }).waitFor();
     await chooseRowAction(page, "Delete", "eve");
     await confirm("Delete", "etcdctl user delete eve");
     await button("More actions: eve").waitFor({ state: "detached" });
+    await link("Roles").click();
     await chooseRowAction(page, "Delete", "tour");
     await confirm("Delete", "etcdctl role delete tour");
     await link("tour").waitFor({ state: "detached" });

@@ -87,6 +87,8 @@ const VIEWS: &[(&str, &str)] = &[
     ("/events", "Timeline"),
     ("/events?kind=leader", "Leader changes"),
     ("/storage", "Usage"),
+    ("/users", "Everyone"),
+    ("/users?view=roles", "Roles"),
     ("/settings", "Cluster"),
     ("/settings?tab=members", "Per member"),
 ];

@@ -102,7 +102,7 @@ fn SignIn(certificate: Option<String>) -> impl IntoView {
 
     let notice = move || {
         auth.expired.get().then(|| {
-            view! { <p class="callout" role="status">"Your session has expired. Sign in to continue."</p> }
+            view! { <p class="callout" role="status">"Your session has ended. Sign in to continue."</p> }
         })
     };
     let is_idle = auth.is_idle();

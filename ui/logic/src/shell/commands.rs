@@ -34,7 +34,10 @@ const PAGE_KEYWORDS: &[(&str, &str)] = &[
         "space size usage full largest alarm nospace defragment quota maintenance",
     ),
     ("/settings", "configuration options flags"),
-    ("/users", "account permission rbac acl"),
+    (
+        "/users",
+        "account permission rbac acl everyone administrator observer",
+    ),
     ("/certificates", "certificate tls ssl pki"),
     (
         "/events",
@@ -123,11 +126,19 @@ const ROOT_ACTIONS: &[Action] = &[
     ("Add user", "/users?add=1", "new create account"),
     (
         "Add role",
-        "/users?add-role=1",
+        "/users?view=roles&add-role=1",
         "new create grant permission rbac",
     ),
-    ("Check access", "/users", "permission denied role"),
-    ("Enable or disable authentication", "/users", "rbac"),
+    (
+        "Check access",
+        "/users?view=roles",
+        "permission denied role",
+    ),
+    (
+        "Enable or disable authentication",
+        "/users?view=roles",
+        "rbac",
+    ),
     (
         "New administrator certificate",
         "/certificates?add=1",

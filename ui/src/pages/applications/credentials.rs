@@ -32,8 +32,7 @@ fn view(credentials: Arc<ApplicationCredentials>) -> AnyView {
     let warnings = credentials
         .warnings
         .iter()
-        .cloned()
-        .map(|text| view! { <p class="inline-notice"><span>{text}</span></p> })
+        .map(|text| view! { <p class="inline-notice"><span>{with_code(text)}</span></p> })
         .collect_view();
 
     let selected = RwSignal::new(0);

@@ -5,10 +5,12 @@ use kvorum_admin_api::applications::{
     ReissueCredentialsRequest, UpdateAccessRequest, describe_keys,
 };
 use kvorum_admin_api::{GrantedAccess, KeyPermission, UserChange, endpoints};
+use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::components::dialogs::confirm::form::{
     Form, FormField, FormOutcome, FormValues,
 };
+use kvorum_ui_logic::pages::users::prefixes::parse_prefixes;
 use kvorum_ui_logic::text::bytes::shell_word;
 use leptos::prelude::*;
 
@@ -65,36 +67,37 @@ fn access_fields(keys: &KeyScope, access: &str) -> [FormField; 3] {
     ]
 }
 
-fn scope(values: &FormValues) -> KeyScope {
+fn scope(values: &FormValues) -> Result<KeyScope, ApiError> {
     if values.get("keys") == "all" {
-        return KeyScope::All;
+        return Ok(KeyScope::All);
     }
-
-    let prefixes = values.get("prefix").trim().split('\n');
-    KeyScope::Prefix(Prefixes::Many(
-        prefixes.map(|prefix| prefix.trim().to_owned()).collect(),
-    ))
+    parse_prefixes(values.get("prefix"))
 }
 
 fn word(text: &str, placeholder: &str) -> String {
     shell_word(if text.is_empty() { placeholder } else { text }.as_bytes())
 }
 
-fn scope_flags(keys: &KeyScope) -> String {
+fn scope_flags(values: &FormValues) -> String {
+    let Ok(keys) = scope(values) else {
+        return "--prefix PREFIX".to_owned();
+    };
     let Some(prefixes) = keys.prefixes() else {
         return "--all-keys".to_owned();
     };
 
     let flags = prefixes
         .iter()
-        .map(|prefix| format!("--prefix {}", word(prefix, "PREFIX")));
+        .map(|prefix| format!("--prefix {}", shell_word(prefix.as_bytes())));
     flags.collect::<Vec<_>>().join(" ")
 }
 
 /// Returns the permissions that the form's fields can show, and the others.
 fn split_permissions(all: &[KeyPermission]) -> (Vec<KeyPermission>, Vec<KeyPermission>) {
     let has_all_keys = KeyScope::of(all) == KeyScope::All;
-    let is_line = |prefix: &str| prefix.trim() == prefix && !prefix.contains(char::is_control);
+    let is_line = |prefix: &str| {
+        prefix.trim() == prefix && !prefix.ends_with('*') && !prefix.contains(char::is_control)
+    };
 
     all.iter().cloned().partition(|permission| {
         match KeyScope::of(std::slice::from_ref(permission)).prefixes() {
@@ -142,12 +145,12 @@ pub(super) fn change_access(application: &Application) -> Form {
     let command = format!("kvorum app update {name}");
     Form::edit(&format!("Change access of {name}"), fields, move |values| {
         let access = values.get("access");
-        let request = UpdateAccessRequest {
+        let request = scope(&values).map(|keys| UpdateAccessRequest {
             name: name.clone(),
-            keys: scope(&values),
+            keys,
             read_only: (access != "keep").then_some(access == "read"),
-        };
-        async move { api::call(endpoints::UpdateApplicationAccess, &request).await.map(|_| FormOutcome::Close) }
+        });
+        async move { api::call(endpoints::UpdateApplicationAccess, &request?).await.map(|_| FormOutcome::Close) }
     })
     .text("Replaces the permissions of its role. The application keeps its credentials, and needs no restart.")
     .command(move |values| {
@@ -156,7 +159,7 @@ pub(super) fn change_access(application: &Application) -> Form {
             "write" => " --read-write",
             _ => "",
         };
-        format!("{command} {}{access}", scope_flags(&scope(values)))
+        format!("{command} {}{access}", scope_flags(values))
     })
 }
 
@@ -190,7 +193,7 @@ pub(super) fn create(state: &ApplicationsResponse) -> Form {
     fields.extend(credential_fields(state));
 
     Form::new("New application", "Create", fields, |values| async move {
-        let created = api::call(endpoints::CreateApplication, &request(&values)).await?;
+        let created = api::call(endpoints::CreateApplication, &request(&values)?).await?;
         Ok(credentials::outcome(created))
     })
     .text("Creates a user, a role and credentials.")
@@ -220,28 +223,24 @@ fn credential_fields(state: &ApplicationsResponse) -> Vec<FormField> {
     fields
 }
 
-fn request(values: &FormValues) -> CreateApplicationRequest {
-    CreateApplicationRequest {
+fn request(values: &FormValues) -> Result<CreateApplicationRequest, ApiError> {
+    Ok(CreateApplicationRequest {
         name: values.get("name").trim().to_owned(),
-        keys: scope(values),
+        keys: scope(values)?,
         read_only: values.get("access") == "read",
         password: values.get("type") == "password",
         ttl_s: ttl_s(values),
-    }
+    })
 }
 
 fn create_command(values: &FormValues) -> String {
-    let request = request(values);
-    let keys = scope_flags(&request.keys);
+    let flag_if = |is_set: bool, flag: &'static str| if is_set { flag } else { "" };
     format!(
-        "kvorum app add {} {keys}{}{}{}",
-        word(&request.name, "NAME"),
-        if request.read_only {
-            " --read-only"
-        } else {
-            ""
-        },
-        if request.password { " --password" } else { "" },
+        "kvorum app add {} {}{}{}{}",
+        word(values.get("name").trim(), "NAME"),
+        scope_flags(values),
+        flag_if(values.get("access") == "read", " --read-only"),
+        flag_if(values.get("type") == "password", " --password"),
         ttl_flag(values),
     )
 }
@@ -291,7 +290,7 @@ pub(super) fn reissue(application: &Application) -> Form {
     .command(move |values| format!("{command}{}", ttl_flag(values)))
 }
 
-pub(super) fn delete(name: &str) -> Confirmation {
+pub(crate) fn delete(name: &str) -> Confirmation {
     let name = name.to_owned();
     Confirmation::new(
         format!("Delete application {name}?"),

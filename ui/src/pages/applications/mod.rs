@@ -2,7 +2,7 @@
 
 mod credentials;
 mod details;
-mod forms;
+pub(super) mod forms;
 mod instances;
 mod table;
 

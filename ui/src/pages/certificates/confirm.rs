@@ -11,7 +11,7 @@ const CHALLENGE_LEN: usize = 8;
 
 /// Cluster CA action that requires confirmation.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum CaAction {
+pub(crate) enum CaAction {
     /// Revoke a certificate.
     Revoke {
         serial: String,
@@ -22,6 +22,10 @@ pub(super) enum CaAction {
         /// One of those is its current renewal.
         with_renewals: bool,
     },
+    /// Revoke a key that the configuration file declares.
+    RevokeDeclaredKey { serial: String, user: String },
+    /// Revoke all certificates of an application that the configuration file declares.
+    RevokeDeclaredApplication(String),
     /// Undo a revocation.
     Allow(RevocationTarget, String),
     /// Revoke a join token.
@@ -36,6 +40,8 @@ impl CaAction {
     fn title(&self) -> String {
         match self {
             Self::Revoke { subject, .. } => format!("Revoke the certificate of {subject}?"),
+            Self::RevokeDeclaredKey { user, .. } => format!("Revoke the key of {user}?"),
+            Self::RevokeDeclaredApplication(name) => format!("Revoke {name}?"),
             Self::Allow(_, name) => format!("Reinstate {name}?"),
             Self::RevokeToken(_) => "Revoke token?".to_owned(),
             Self::Rotate(_) => "Rotate root CA?".to_owned(),
@@ -53,6 +59,14 @@ impl CaAction {
             }
             Self::Revoke { .. } => {
                 "All members reject the certificate within seconds and close its connections, including watches."
+            }
+            Self::RevokeDeclaredKey { .. } => {
+                "This cluster rejects the key within seconds, whatever its kvorum.toml says. To remove the user from all sites, \
+                 delete its section from their files instead, and reload."
+            }
+            Self::RevokeDeclaredApplication(_) => {
+                "All members reject its certificates within seconds, whatever their kvorum.toml says. To delete the \
+                 application, first delete its section on all hosts, and reload."
             }
             Self::Allow(RevocationTarget::User(_), _) => {
                 "The user can sign in and get new certificates again. Its earlier certificates stay revoked."
@@ -73,7 +87,9 @@ impl CaAction {
 
     fn confirm_label(&self) -> &'static str {
         match self {
-            Self::Revoke { .. } => "Revoke",
+            Self::Revoke { .. }
+            | Self::RevokeDeclaredKey { .. }
+            | Self::RevokeDeclaredApplication(_) => "Revoke",
             Self::Allow(..) => "Reinstate",
             Self::RevokeToken(_) => "Revoke",
             Self::Rotate(_) => "Rotate root CA",
@@ -89,7 +105,10 @@ impl CaAction {
                 with_renewals: true,
                 ..
             } => format!("kvorum cert revoke {serial} --with-renewals"),
-            Self::Revoke { serial, .. } => format!("kvorum cert revoke {serial}"),
+            Self::Revoke { serial, .. } | Self::RevokeDeclaredKey { serial, .. } => {
+                format!("kvorum cert revoke {serial}")
+            }
+            Self::RevokeDeclaredApplication(name) => format!("kvorum cert revoke --user {name}"),
             Self::Allow(RevocationTarget::Serial(serial), _) => {
                 format!("kvorum cert unrevoke {serial}")
             }
@@ -118,13 +137,12 @@ impl CaAction {
                 serial,
                 with_renewals,
                 ..
-            } => {
-                let target = RevocationTarget::Serial(serial);
-                api::call(
-                    endpoints::Revoke,
-                    &RevokeRequest::new(target, with_renewals),
-                )
-                .await
+            } => revoke(RevocationTarget::Serial(serial), with_renewals).await,
+            Self::RevokeDeclaredKey { serial, .. } => {
+                revoke(RevocationTarget::Serial(serial), false).await
+            }
+            Self::RevokeDeclaredApplication(name) => {
+                revoke(RevocationTarget::User(name), false).await
             }
             Self::Allow(target, _) => api::call(endpoints::Unrevoke, &target).await,
             Self::RevokeToken(id) => api::revoke_token(&id).await,
@@ -144,6 +162,11 @@ impl CaAction {
             }
         }
     }
+}
+
+async fn revoke(target: RevocationTarget, with_renewals: bool) -> Result<Empty, ApiError> {
+    let request = RevokeRequest::new(target, with_renewals);
+    api::call(endpoints::Revoke, &request).await
 }
 
 impl From<CaAction> for Confirmation {

@@ -1,7 +1,7 @@
 //! Certificates page: the issued certificates and the cluster CA.
 
 mod ca;
-mod confirm;
+pub(super) mod confirm;
 pub(super) mod issued;
 mod public_certificate;
 mod root_ca;

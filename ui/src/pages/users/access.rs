@@ -2,7 +2,7 @@
 
 use kvorum_admin_api::{UsersResponse, endpoints};
 use kvorum_ui_logic::pages::users::access::describe;
-use kvorum_ui_logic::pages::users::url::{AccessCheck, USERS_HREF};
+use kvorum_ui_logic::pages::users::url::{AccessCheck, ROLES_HREF};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
@@ -71,7 +71,7 @@ fn CheckForm(
             scroll: false,
             ..NavigateOptions::default()
         };
-        navigate(&format!("{USERS_HREF}?{}", check.query()), options);
+        navigate(&format!("{ROLES_HREF}&{}", check.query()), options);
     };
 
     let option = move |name: String| {

@@ -1,19 +1,24 @@
-//! Users page: users, roles, permissions, and an access check.
+//! Access page: everyone who can get in, roles, permissions, and an access check.
 
 mod access;
 mod passwords;
 mod tables;
 
-use kvorum_admin_api::{UserChange, endpoints};
+use kvorum_admin_api::{Empty, Endpoint as _, UserChange, UsersResponse, endpoints};
 use kvorum_ui_logic::components::dialogs::confirm::ChangeFuture;
-use kvorum_ui_logic::pages::users::url::{self, USERS_HREF};
-use kvorum_ui_logic::pages::users::{changes, forms, new_user};
+use kvorum_ui_logic::pages::users::everyone::GROUPS;
+use kvorum_ui_logic::pages::users::roles::BUILT_IN_ROLES;
+use kvorum_ui_logic::pages::users::url::{self, ROLES_HREF, USERS_HREF};
+use kvorum_ui_logic::pages::users::{forms, new_user};
 use leptos::prelude::*;
 
 use crate::api;
 use crate::async_value::use_async_value;
 use crate::auth::use_auth;
-use crate::components::{ConfirmContext, ConfirmDialog, DataTables, PageHeader, PrimaryLink};
+use crate::components::{
+    ConfirmContext, ConfirmDialog, DataTables, FilterBox, PageHeader, PrimaryLink, QueryTabs,
+    fixed_options,
+};
 use crate::query::use_query;
 use crate::shortcuts::EscapeTarget;
 use access::AccessCard;
@@ -21,17 +26,45 @@ use passwords::PASSWORDS;
 
 const REFRESH_MS: u32 = 10_000;
 
+/// What the page shows.
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Section {
+    Everyone,
+    /// The credentials of this name.
+    Credentials(String),
+    Roles,
+    /// The permissions of this role.
+    Role(String),
+}
+
+impl Section {
+    /// Returns the URL of its tab.
+    const fn tab(&self) -> &'static str {
+        match self {
+            Self::Everyone | Self::Credentials(_) => USERS_HREF,
+            Self::Roles | Self::Role(_) => ROLES_HREF,
+        }
+    }
+}
+
 #[component]
 pub(crate) fn UsersPage() -> impl IntoView {
     let query = use_query();
-    // The role whose permissions are shown in place of the lists.
-    let role = Memo::new(move |_| {
-        query
-            .with(|query| query.get("role"))
-            .filter(|role| !role.is_empty())
+    let section = Memo::new(move |_| {
+        let get = |name: &str| {
+            query
+                .with(|query| query.get(name))
+                .filter(|value| !value.is_empty())
+        };
+        match (get("role"), get("name"), get("view")) {
+            (Some(role), ..) => Section::Role(role),
+            (_, Some(name), _) => Section::Credentials(name),
+            (_, _, Some(_)) => Section::Roles,
+            _ => Section::Everyone,
+        }
     });
     let refresh = RwSignal::new(0);
-    close_on_esc(role);
+    close_on_esc(section);
 
     let names = use_async_value(Memo::new(|_| ()), refresh, |()| {
         api::get(endpoints::ListUsers)
@@ -40,66 +73,94 @@ pub(crate) fn UsersPage() -> impl IntoView {
 
     let confirm = ConfirmContext::provide();
     confirm.open_on_query("add", move || {
-        let form = match role.get() {
-            Some(role) => forms::grant_permission(&role, send_change),
-            None => new_user::form(&store.get()?, send_change, PASSWORDS),
+        let form = match section.get() {
+            Section::Role(role) => forms::grant_permission(&role, send_change),
+            _ => new_user::form(&store.get()?, send_change, PASSWORDS),
         };
         Some(form.into())
     });
-    confirm.open_on_query("add-role", || Some(forms::add_role(send_change).into()));
-
-    let buttons = move || match role.get() {
-        None => view! {
-            <button on:click=move |_| confirm.open(forms::add_role(send_change))>"Add role"</button>
-            <PrimaryLink label="Add user" href=format!("{USERS_HREF}?add=1")/>
-        }
-        .into_any(),
-        Some(role) => {
-            let href = format!("{}&add=1", url::role_href(&role));
-            view! {
-                <a class="button" href=USERS_HREF>"All users and roles"</a>
-                {(role != changes::ROOT).then(|| view! { <PrimaryLink label="Grant permission" href/> })}
-            }
-            .into_any()
-        }
-    };
-
-    let own_name = use_auth().current_user();
-    let body = move |role: Option<String>| {
-        let access = role
-            .is_none()
-            .then(|| view! { <AccessCard store refresh confirm/> });
-        let (fetch, name): (fn(String) -> _, _) = match role {
-            None => (
-                tables::fetch_users,
-                own_name.get_untracked().unwrap_or_default(),
-            ),
-            Some(role) => (tables::fetch_role, role),
-        };
-        let params = Memo::new(move |_| name.clone());
-        view! { <DataTables params fetch refresh_ms=REFRESH_MS refresh confirm filterable=true/>{access} }
-            .into_any()
-    };
+    confirm.open_on_query("add-role", move || {
+        Some(forms::add_role(store.get()?, send_change).into())
+    });
 
     view! {
-        <div class="page">
-            <PageHeader help="Who can sign in, and which keys their roles allow them to read and write.">
-                {buttons}
+        <div class="page access">
+            <PageHeader view=Memo::new(move |_| section.with(Section::tab)) help="Everyone who can get in, and with what.">
+                {move || buttons(section.get())}
             </PageHeader>
             // Keyed by view, so that one view's elements are not reused for the next.
-            <For each=move || [role.get()] key=Clone::clone let:role>{body(role)}</For>
+            <For each=move || [section.get()] key=Clone::clone let:section>{body(section, store, refresh, confirm)}</For>
             <ConfirmDialog confirm refresh/>
         </div>
     }
     .into_any()
 }
 
-/// Returns from a role to the lists on Esc.
-fn close_on_esc(role: Memo<Option<String>>) {
+fn buttons(section: Section) -> AnyView {
+    match section {
+        Section::Everyone => view! {
+            <a class="button" href=endpoints::ListAccess.url(&Empty {}) download="kvorum-access.json" rel="external">"Export"</a>
+            <PrimaryLink label="Add user" href=format!("{USERS_HREF}?add=1")/>
+        }
+        .into_any(),
+        Section::Credentials(_) => view! { <a class="button" href=USERS_HREF>"Back to everyone"</a> }.into_any(),
+        Section::Roles => view! { <PrimaryLink label="Add role" href=format!("{ROLES_HREF}&add-role=1")/> }.into_any(),
+        Section::Role(role) => {
+            let href = format!("{}&add=1", url::role_href(&role));
+            let has_permissions = !BUILT_IN_ROLES.contains(&&*role);
+            view! {
+                <a class="button" href=ROLES_HREF>"All roles"</a>
+                {has_permissions.then(|| view! { <PrimaryLink label="Grant permission" href/> })}
+            }
+            .into_any()
+        }
+    }
+}
+
+fn body(
+    section: Section,
+    store: Memo<Option<UsersResponse>>,
+    refresh: RwSignal<u32>,
+    confirm: ConfirmContext,
+) -> AnyView {
+    let check = (section == Section::Roles).then(|| view! { <AccessCard store refresh confirm/> });
+    let (fetch, name): (fn(String) -> _, _) = match section {
+        Section::Everyone => return everyone(refresh, confirm),
+        Section::Credentials(name) => (tables::fetch_credentials, name),
+        Section::Roles => (tables::fetch_roles, String::new()),
+        Section::Role(role) => (tables::fetch_role, role),
+    };
+
+    let params = Memo::new(move |_| name.clone());
+    view! { <DataTables params fetch refresh_ms=REFRESH_MS refresh confirm filterable=true/>{check} }
+        .into_any()
+}
+
+fn everyone(refresh: RwSignal<u32>, confirm: ConfirmContext) -> AnyView {
+    let (query, own_name) = (use_query(), use_auth().current_user());
+    let params = Memo::new(move |_| {
+        let group = query.with(|query| query.get("only")).unwrap_or_default();
+        format!("{group} {}", own_name.get().unwrap_or_default())
+    });
+    let filter = RwSignal::new(String::new());
+
+    view! {
+        <div class="toolbar">
+            <FilterBox filter parameter="find" hint="name or prefix"/>
+            <QueryTabs label="Show" parameter="only" options=fixed_options(&GROUPS)/>
+        </div>
+        <DataTables params fetch=tables::fetch_everyone refresh_ms=REFRESH_MS refresh confirm filter=Signal::from(filter)/>
+    }
+    .into_any()
+}
+
+/// Returns from a name or a role to its list on Esc.
+fn close_on_esc(section: Memo<Section>) {
     let dismiss: EscapeTarget = expect_context();
     Effect::new(move || {
-        let is_open = role.with(Option::is_some);
-        dismiss.0.set(is_open.then(|| USERS_HREF.to_owned()));
+        let section = section.get();
+        let is_open = matches!(section, Section::Credentials(_) | Section::Role(_));
+        dismiss.0.set(is_open.then(|| section.tab().to_owned()));
     });
     on_cleanup(move || dismiss.0.set(None));
 }

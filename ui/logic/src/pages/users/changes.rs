@@ -50,6 +50,15 @@ pub(super) fn command(change: &UserChange) -> String {
     }
 }
 
+/// Returns the equivalent commands, or an empty string while a name is missing.
+pub(super) fn commands(changes: &[UserChange]) -> String {
+    let lines: Vec<String> = changes.iter().map(command).collect();
+    if lines.iter().any(String::is_empty) {
+        return String::new();
+    }
+    lines.join(" && ")
+}
+
 fn range_arguments(keys: &KeyRange) -> String {
     let key = keys.key.bytes();
     let end = keys.range_end.as_ref();

@@ -5,9 +5,11 @@ use kvorum_admin_api::{
     UsersResponse,
 };
 
-use super::changes::{ROOT, command, is_last_root, revoke_last_root};
+use super::attempts::Attempts;
+use super::changes::{ROOT, command, commands, is_last_root, revoke_last_root};
 use super::passwords::Passwords;
-use super::roles::{role_names, summarize_role};
+use super::prefixes::parse_prefix;
+use super::roles::{is_declared, role_names, summarize_role};
 use crate::api::ApiError;
 use crate::components::dialogs::confirm::SendChange;
 use crate::components::dialogs::confirm::form::{Form, FormField, FormOutcome, FormValues};
@@ -34,47 +36,20 @@ const ACCESSES: [(&str, &str); 3] = [
     (WRITE, "Write only"),
 ];
 
-/// Applies changes in order, and stops at the first failure.
-pub(super) async fn apply_all(
-    changes: Vec<UserChange>,
-    send: SendChange<UserChange>,
-) -> Result<FormOutcome, ApiError> {
-    let mut applied = Vec::new();
-    for change in changes {
-        if let Err(mut error) = send(change.clone()).await {
-            if !applied.is_empty() {
-                error.message += &format!(" (already applied: {})", commands(&applied));
-            }
-            return Err(error);
-        }
-        applied.push(change);
-    }
-    Ok(FormOutcome::Close)
-}
-
-/// Returns the equivalent commands, or an empty string while a name is missing.
-pub(super) fn commands(changes: &[UserChange]) -> String {
-    let lines: Vec<String> = changes.iter().map(command).collect();
-    if lines.iter().any(String::is_empty) {
-        return String::new();
-    }
-    lines.join(" && ")
-}
-
-/// Creates a form that applies the changes which `changes` derives from a name and the values.
+/// Creates a form that applies the changes which `changes` derives from the values.
 fn form(
     title: &str,
     submit_label: &'static str,
     fields: Vec<FormField>,
-    name: &str,
-    changes: fn(&str, &FormValues) -> Vec<UserChange>,
+    changes: impl Fn(&FormValues) -> Result<Vec<UserChange>, ApiError> + Clone + Send + Sync + 'static,
     send: SendChange<UserChange>,
 ) -> Form {
-    let (for_submit, for_command) = (name.to_owned(), name.to_owned());
+    let (attempts, to_apply) = (Attempts::new(send), changes.clone());
     Form::new(title, submit_label, fields, move |values| {
-        apply_all(changes(&for_submit, &values), send)
+        let (attempts, changes) = (attempts.clone(), to_apply(&values));
+        async move { attempts.apply(changes?).await }
     })
-    .command(move |values| commands(&changes(&for_command, values)))
+    .command(move |values| commands(&changes(values).unwrap_or_default()))
     .keep_draft()
 }
 
@@ -104,7 +79,8 @@ pub(super) fn set_password(user: &str, send: SendChange<UserChange>, passwords: 
         let name = name.clone();
         async move {
             if !values.get("password").is_empty() {
-                return apply_all(vec![change(&name, values.get("password"))], send).await;
+                send(change(&name, values.get("password"))).await?;
+                return Ok(FormOutcome::Close);
             }
 
             let password = passwords.generate()?;
@@ -134,15 +110,16 @@ pub(super) fn edit_roles(
     let changes = move |values: &FormValues| role_changes(&name, &held, &values.selected("roles"));
 
     let (name, to_apply) = (user.name.clone(), changes.clone());
+    let attempts = Attempts::new(send);
     let submit = move |values: FormValues| {
-        let mut changes = to_apply(&values);
+        let (attempts, mut changes) = (attempts.clone(), to_apply(&values));
         let loses_root = is_last_root && !values.selected("roles").iter().any(|role| role == ROOT);
         let confirmation = loses_root.then(|| {
             changes.pop();
             revoke_last_root(&name, send)
         });
         async move {
-            let outcome = apply_all(changes, send).await?;
+            let outcome = attempts.apply(changes).await?;
             Ok(confirmation.map_or(outcome, FormOutcome::Next))
         }
     };
@@ -167,6 +144,7 @@ pub(super) fn edit_holders(
     let options: Vec<_> = store
         .users
         .iter()
+        .filter(|user| !is_declared(user))
         .map(|user| (&*user.name, &*user.name))
         .collect();
     let fields = vec![FormField::picker(
@@ -186,9 +164,9 @@ pub(super) fn edit_holders(
         grants.chain(revocations).collect::<Vec<_>>()
     };
 
-    let to_apply = changes.clone();
+    let (attempts, to_apply) = (Attempts::new(send), changes.clone());
     Form::edit(&title, fields, move |values| {
-        apply_all(to_apply(&values), send)
+        attempts.clone().apply(to_apply(&values))
     })
     .command(move |values| commands(&changes(values)))
 }
@@ -232,36 +210,38 @@ fn permission_fields(scopes: &[(&str, &str)]) -> Vec<FormField> {
 }
 
 /// Returns the form that adds a role with its first permission.
-pub fn add_role(send: SendChange<UserChange>) -> Form {
+pub fn add_role(store: UsersResponse, send: SendChange<UserChange>) -> Form {
     let mut fields = permission_fields(&SCOPES);
     fields.insert(0, FormField::text("name", "Role name"));
-    form(
-        "Add role",
-        "Add role",
-        fields,
-        "",
-        |_, values| {
-            let name = values.get("name");
-            let add = UserChange::AddRole {
-                name: name.to_owned(),
-            };
-            [add].into_iter().chain(grant(name, values)).collect()
-        },
-        send,
-    )
+
+    let changes = move |values: &FormValues| {
+        let name = values.get("name").trim();
+        let grant = grant(name, values)?;
+        Ok(create_role(&store, name).into_iter().chain(grant).collect())
+    };
+    form("Add role", "Add role", fields, changes, send)
+}
+
+/// Returns the change that adds a role. Returns `None` for one without permissions and users, which is what an interrupted
+/// form leaves behind.
+pub(super) fn create_role(store: &UsersResponse, name: &str) -> Option<UserChange> {
+    let mut roles = store.roles.iter();
+    let mut held = store.users.iter().flat_map(|user| &user.roles);
+    let is_blank = roles.any(|role| role.name == name && role.permissions.is_empty())
+        && held.all(|role| role != name);
+
+    (!is_blank).then(|| UserChange::AddRole {
+        name: name.to_owned(),
+    })
 }
 
 /// Returns the form that grants a permission to a role.
 pub fn grant_permission(role: &str, send: SendChange<UserChange>) -> Form {
     let fields = permission_fields(&SCOPES[..SCOPES.len() - 1]);
-    form(
-        &format!("Grant permission to {role}"),
-        "Grant permission",
-        fields,
-        role,
-        |role, values| grant(role, values).into_iter().collect(),
-        send,
-    )
+    let (title, role) = (format!("Grant permission to {role}"), role.to_owned());
+
+    let changes = move |values: &FormValues| Ok(Vec::from_iter(grant(&role, values)?));
+    form(&title, "Grant permission", fields, changes, send)
 }
 
 /// Returns the permission for the keys with a prefix; for all keys if it is empty.
@@ -278,9 +258,9 @@ pub(super) fn prefix_permission(prefix: &[u8], access: GrantedAccess) -> KeyPerm
     KeyPermission { keys, access }
 }
 
-/// Builds the grant from the form values. Returns `None` while a required key is empty.
-fn grant(role: &str, values: &FormValues) -> Option<UserChange> {
-    let key = values.get("key").as_bytes();
+/// Builds the grant from the form values. Returns `None` if they ask for no permission.
+fn grant(role: &str, values: &FormValues) -> Result<Option<UserChange>, ApiError> {
+    let key = values.get("key").trim();
     let access = match values.get("access") {
         READ => GrantedAccess::Read,
         WRITE => GrantedAccess::Write,
@@ -288,24 +268,30 @@ fn grant(role: &str, values: &FormValues) -> Option<UserChange> {
     };
     let until = |end: Option<&[u8]>| KeyPermission {
         keys: KeyRange {
-            key: ByteString::new(key),
+            key: ByteString::new(key.as_bytes()),
             range_end: end.map(ByteString::new),
         },
         access,
     };
 
-    let permission = match (values.get("scope"), values.get("end")) {
+    let permission = match (values.get("scope"), values.get("end").trim()) {
+        (NONE, _) => return Ok(None),
         (ALL, _) => prefix_permission(b"", access),
-        _ if key.is_empty() => return None,
-        (PREFIX, _) => prefix_permission(key, access),
+        (PREFIX, _) => prefix_permission(parse_prefix(key)?.as_bytes(), access),
+        _ if key.is_empty() => return Err(ApiError::invalid_input("enter a key")),
         (RANGE, "") => until(Some(&[0])),
+        (RANGE, end) if end <= key => {
+            return Err(ApiError::invalid_input(
+                "the range is empty: its end must come after its start",
+            ));
+        }
         (RANGE, end) => until(Some(end.as_bytes())),
         _ => until(None),
     };
-    Some(UserChange::GrantPermission {
+    Ok(Some(UserChange::GrantPermission {
         role: role.to_owned(),
         permission,
-    })
+    }))
 }
 
 #[cfg(test)]
@@ -315,7 +301,7 @@ mod tests {
     #[test]
     fn grant_form_matches_command() {
         for (scope, key, end, access, expected) in [
-            (PREFIX, "/app/", "", "both", "readwrite /app/ --prefix"),
+            (PREFIX, " /app/ ", "", "both", "readwrite /app/ --prefix"),
             (ALL, "", "", READ, "read '' --prefix"),
             (KEY, "motd", "", WRITE, "write motd"),
             (RANGE, "a", "c", READ, "read a c"),
@@ -327,19 +313,18 @@ mod tests {
                 ("end", end),
                 ("access", access),
             ]);
-            let line = command(&grant("app", &values).expect("complete"));
+            let line = commands(grant("app", &values).expect("valid").as_slice());
             assert_eq!(
                 line,
                 format!("etcdctl role grant-permission app {expected}")
             );
         }
 
-        let empty_prefix = FormValues::of(&[("scope", PREFIX)]);
-        assert_eq!(
-            grant("app", &empty_prefix),
-            None,
-            "an empty prefix would grant all keys"
-        );
+        // An empty prefix would grant all keys.
+        for (scope, key, end) in [(PREFIX, " ", ""), (PREFIX, "/app/*", ""), (RANGE, "c", "a")] {
+            let values = FormValues::of(&[("scope", scope), ("key", key), ("end", end)]);
+            assert!(grant("app", &values).is_err(), "{key:?}");
+        }
     }
 
     #[test]

@@ -1,27 +1,30 @@
 //! The form that gives a colleague access: a user, a role for a prefix, and a generated password.
 
-use kvorum_admin_api::{GrantedAccess, RoleSummary, Secret, UserChange, UsersResponse};
+use std::sync::{Arc, OnceLock};
 
-use super::changes::ROOT;
-use super::forms::{apply_all, commands, prefix_permission, role_changes, role_picker};
+use kvorum_admin_api::{GrantedAccess, OBSERVER_ROLE, Secret, UserChange, UsersResponse};
+
+use super::attempts::Attempts;
+use super::changes::{ROOT, commands};
+use super::forms::{create_role, prefix_permission, role_changes, role_picker};
 use super::passwords::Passwords;
+use super::prefixes::parse_prefix;
 use crate::api::ApiError;
 use crate::components::dialogs::confirm::SendChange;
 use crate::components::dialogs::confirm::form::{Form, FormField, FormValues};
 
 const VIEWER: &str = "viewer";
 const EDITOR: &str = "editor";
+const OBSERVER: &str = "observer";
 const ADMINISTRATOR: &str = "administrator";
 const CUSTOM: &str = "custom";
-const KINDS: [(&str, &str); 4] = [
+const KINDS: [(&str, &str); 5] = [
     (VIEWER, "Viewer: reads keys"),
     (EDITOR, "Editor: reads and writes keys"),
+    (OBSERVER, "Observer: reads status, events and metrics"),
     (ADMINISTRATOR, "Administrator: full access"),
     (CUSTOM, "Existing roles"),
 ];
-
-/// What the user enters as the prefix to mean all keys. An empty field is too easily an oversight.
-const ALL_KEYS: &str = "*";
 
 /// Returns the form that adds a user.
 pub fn form(store: &UsersResponse, send: SendChange<UserChange>, passwords: Passwords) -> Form {
@@ -35,15 +38,19 @@ pub fn form(store: &UsersResponse, send: SendChange<UserChange>, passwords: Pass
             .shown_if("kind", &[VIEWER, EDITOR]),
         role_picker(store, &[]).shown_if("kind", &[CUSTOM]),
         FormField::checkbox("certificate", "Certificate only, without a password", false)
-            .shown_if("kind", &[ADMINISTRATOR, CUSTOM]),
+            .shown_if("kind", &[OBSERVER, ADMINISTRATOR, CUSTOM]),
     ];
 
     let (for_submit, for_command) = (store.clone(), store.clone());
+    let attempts = Attempts::new(send);
+    // An attempt that has failed halfway may have set the password, so the next one must show the same.
+    let generated = Arc::new(OnceLock::new());
     let submit = move |values: FormValues| {
-        let store = for_submit.clone();
+        let (store, attempts) = (for_submit.clone(), attempts.clone());
+        let password = generated.get_or_init(|| passwords.generate()).clone();
         async move {
-            let password = passwords.generate()?;
-            let outcome = apply_all(changes(&store, &values, &password)?, send).await?;
+            let password = password?;
+            let outcome = attempts.apply(changes(&store, &values, &password)?).await?;
             Ok(if values.is_checked("certificate") {
                 outcome
             } else {
@@ -82,6 +89,7 @@ fn changes(
 
     let (mut changes, roles) = match values.get("kind") {
         ADMINISTRATOR => (Vec::new(), vec![ROOT.to_owned()]),
+        OBSERVER => (Vec::new(), vec![OBSERVER_ROLE.to_owned()]),
         CUSTOM => (Vec::new(), values.selected("roles")),
         kind => {
             let prefix = values.get("prefix").trim();
@@ -110,34 +118,26 @@ fn prepare_role(
     } else {
         GrantedAccess::Read
     };
-    let permission = match prefix {
-        ALL_KEYS => prefix_permission(b"", access),
-        _ if prefix.is_empty() || prefix.ends_with('*') => {
-            return Err(ApiError::invalid_input(
-                "enter a prefix without a wildcard, such as /config/, or * for all keys",
-            ));
-        }
-        _ => prefix_permission(prefix.as_bytes(), access),
-    };
+    let permission = prefix_permission(parse_prefix(prefix)?.as_bytes(), access);
 
-    let add = UserChange::AddRole {
-        name: role.to_owned(),
-    };
     let grant = UserChange::GrantPermission {
         role: role.to_owned(),
         permission: permission.clone(),
     };
-    match store.roles.iter().find(|existing| existing.name == role) {
-        None => Ok(vec![add, grant]),
-        Some(RoleSummary { permissions, .. }) if *permissions == [permission] => Ok(Vec::new()),
-        Some(_) => Err(ApiError::invalid_input(&format!(
+    let existing = store.roles.iter().find(|existing| existing.name == role);
+    match (existing, create_role(store, role)) {
+        (Some(existing), _) if existing.permissions == [permission] => Ok(Vec::new()),
+        (Some(_), Some(_)) => Err(ApiError::invalid_input(&format!(
             "the role {role} already exists with different permissions: delete it, or choose it under Existing roles"
         ))),
+        (_, add) => Ok(add.into_iter().chain([grant]).collect()),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use kvorum_admin_api::RoleSummary;
+
     use super::*;
 
     fn line(store: &UsersResponse, kind: &str, prefix: &str) -> Option<String> {
@@ -167,6 +167,10 @@ mod tests {
             line(&store, ADMINISTRATOR, ""),
             Some(format!("{user} root"))
         );
+        assert_eq!(
+            line(&store, OBSERVER, ""),
+            Some(format!("{user} {OBSERVER_ROLE}"))
+        );
         assert_eq!(line(&store, VIEWER, " "), None);
         assert_eq!(line(&store, VIEWER, "/a/*"), None);
 
@@ -181,5 +185,14 @@ mod tests {
 
         store.roles[0].permissions[0].access = GrantedAccess::ReadWrite;
         assert_eq!(line(&store, VIEWER, "/a/"), None, "a viewer could write");
+
+        store.roles[0].permissions.clear();
+        assert_eq!(
+            line(&store, VIEWER, "/a/"),
+            Some(format!(
+                "role grant-permission viewer:/a/ read /a/ --prefix && {user} viewer:/a/"
+            )),
+            "an interrupted form has left the role"
+        );
     }
 }

@@ -1,70 +1,39 @@
-//! User, role and permission tables, and the confirmations for their actions.
+//! Role and permission tables, and the confirmations for the actions on users and roles.
 
 use kvorum_admin_api::{
-    ClientOrigin, KeyPermission, MemberReport, UserChange, UserSummary, UsersResponse, WatchReport,
+    ClientOrigin, KeyPermission, MemberReport, OBSERVER_ROLE, UserChange, UserSummary,
+    UsersResponse, WatchReport,
 };
 
 use super::changes::{ROOT, action, guard_last_root, is_last_root, is_root};
 use super::forms;
 use super::passwords::Passwords;
-use super::roles::{access, format_range, is_application, role_names, summarize_role};
+use super::roles::{BUILT_IN_ROLES, access, format_range, role_names, summarize_role};
 use super::url::role_href;
 use crate::components::dialogs::confirm::{Confirmation, SendChange};
 use crate::components::tables::data_tables::{Cell, DataTable, TableRow};
 use crate::text::bytes::escaped;
 use crate::text::client_name::describe_client;
 
-/// Builds the table of users. `own_name` is the signed-in user's.
-pub fn list_users(
+/// Returns the actions that edit a user; none for a name that has only a certificate. `own_name` is the signed-in user's.
+pub fn edit_user(
     store: &UsersResponse,
+    name: &str,
     own_name: &str,
     send: SendChange<UserChange>,
     passwords: Passwords,
-) -> DataTable {
-    let row = |user: &UserSummary| {
-        let link = |role: &String| (escaped(role.as_bytes()), role_href(role));
-        let no_roles = if user.roles.is_empty() { "none" } else { "" };
-
-        let mut actions = vec![("Edit roles", forms::edit_roles(store, user, send).into())];
-        // A new password ends the session before it could be shown, so users change their own under Account.
-        if user.has_password && user.name != own_name {
-            actions.push((
-                "Set password",
-                forms::set_password(&user.name, send, passwords).into(),
-            ));
-        }
-        actions.push(delete_user(store, &user.name, send));
-
-        TableRow {
-            id: user.name.clone(),
-            cells: vec![
-                Cell::Code(escaped(user.name.as_bytes())),
-                Cell::text(auth_methods(user)),
-                Cell::Links(user.roles.iter().map(link).collect(), no_roles.to_owned()),
-            ],
-            actions,
-        }
+) -> Vec<(&'static str, Confirmation)> {
+    let Some(user) = store.users.iter().find(|user| user.name == name) else {
+        return Vec::new();
     };
-    DataTable {
-        title: "Users".to_owned(),
-        columns: &["Name", "Authentication", "Roles"],
-        rows: store
-            .users
-            .iter()
-            .filter(|user| !is_application(user))
-            .map(row)
-            .collect(),
-        empty: "No users.".to_owned(),
-        ..DataTable::default()
-    }
-}
 
-const fn auth_methods(user: &UserSummary) -> &'static str {
-    if user.has_password {
-        "password or certificate"
-    } else {
-        "certificate only"
+    let mut actions = vec![("Edit roles", forms::edit_roles(store, user, send).into())];
+    // A new password ends the session before it could be shown, so users change their own under Account.
+    if user.has_password && name != own_name {
+        let form = forms::set_password(name, send, passwords);
+        actions.push(("Set password", form.into()));
     }
+    actions
 }
 
 fn or_dash(text: String) -> String {
@@ -75,13 +44,14 @@ fn or_dash(text: String) -> String {
     }
 }
 
-fn delete_user(
+/// Returns the action that ends all access under a name.
+pub fn delete_user(
     store: &UsersResponse,
     name: &str,
     send: SendChange<UserChange>,
 ) -> (&'static str, Confirmation) {
     let clients = if store.is_enforced {
-        "The user's sessions, tokens and watches end, and its certificates are revoked. The command below does not revoke them."
+        "Its tokens, login links and watches end, and its certificates are revoked."
     } else {
         "Only certificates of the cluster CA lose their access, because authentication is disabled."
     };
@@ -111,7 +81,7 @@ pub fn list_roles(store: &UsersResponse, send: SendChange<UserChange>) -> DataTa
         if name != ROOT {
             actions.push(("Edit users", forms::edit_holders(store, name, send).into()));
         }
-        // The built-in root role cannot be deleted unless it was added explicitly.
+        // A built-in role cannot be deleted unless it was added.
         if store.roles.iter().any(|role| role.name == name) {
             actions.push(delete_role(store, name, &holders, send));
         }
@@ -296,7 +266,7 @@ pub fn permissions_of(
     send: SendChange<UserChange>,
 ) -> DataTable {
     let role = store.roles.iter().find(|role| role.name == name);
-    if role.is_none() && name != ROOT {
+    if role.is_none() && !BUILT_IN_ROLES.contains(&name) {
         return unknown_role(name);
     }
 
@@ -327,6 +297,9 @@ pub fn permissions_of(
         rows: permissions.map(row).collect(),
         empty: match name {
             ROOT => "This role has full access.",
+            OBSERVER_ROLE => {
+                "This role reads the status, events, metrics and the list of backups, and no key."
+            }
             _ => "This role has no permissions.",
         }
         .to_owned(),
@@ -350,6 +323,7 @@ mod tests {
 
     use super::*;
     use crate::components::dialogs::confirm::never_send;
+    use crate::pages::users::roles::is_application;
 
     fn store() -> UsersResponse {
         let user = |name: &str, has_password, roles: &[&str]| UserSummary {
@@ -404,7 +378,8 @@ mod tests {
             roles,
             [
                 format!("app | {permissions} | ada"),
-                "root | full access | ada, root".to_owned()
+                "root | full access | ada, root".to_owned(),
+                format!("{OBSERVER_ROLE} | status, events, metrics and the list of backups | –")
             ]
         );
 
@@ -429,11 +404,11 @@ mod tests {
         store.users[0].name = "shop".into();
         store.users[0].roles = vec!["app:shop".into()];
         assert!(is_application(&store.users[0]));
-        assert_eq!(role_names(&store), [ROOT]);
+        assert_eq!(role_names(&store), BUILT_IN_ROLES);
 
         // Access beyond the application's must stay in sight.
         store.users[1].roles.push("app:shop".into());
-        assert_eq!(role_names(&store), ["app:shop", ROOT]);
+        assert_eq!(role_names(&store), ["app:shop", ROOT, OBSERVER_ROLE]);
         store.users[0].roles.push(ROOT.into());
         assert!(!is_application(&store.users[0]));
     }

@@ -1,9 +1,16 @@
-//! URL of the Users page.
+//! URLs of the Access page.
 
 use crate::keys_url::escape;
 
-/// URL of the lists of users and roles.
+/// URL of the list of everyone who can get in.
 pub const USERS_HREF: &str = "/users";
+/// URL of the list of roles, and of the access check.
+pub const ROLES_HREF: &str = "/users?view=roles";
+
+/// Returns the URL of the credentials of a user or an application.
+pub(super) fn credentials_href(name: &str) -> String {
+    format!("{USERS_HREF}?name={}", escape(name))
+}
 
 /// Returns the URL of a role's permissions.
 pub fn role_href(name: &str) -> String {
