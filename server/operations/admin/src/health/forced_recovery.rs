@@ -31,7 +31,7 @@ fn progress(handle: &MemberHandle) -> Option<Progress> {
     })
 }
 
-pub(super) fn check(handle: &MemberHandle) -> Option<HealthCheck> {
+pub(crate) fn check(handle: &MemberHandle) -> Option<HealthCheck> {
     let Progress {
         voters,
         former_voters,

@@ -17,6 +17,8 @@ pub(super) struct ClusterView {
     /// Empty hosts join by themselves, with the bootstrap secret.
     pub(super) is_declared: bool,
     pub(super) backup_target: Option<String>,
+    /// What remains to be done after a forced recovery.
+    pub(super) remaining_steps: Option<String>,
     pub(super) members: Vec<Participant>,
 }
 

@@ -16,6 +16,7 @@ use kvorum_trust::MemberCa as _;
 use kvorum_types::Timestamp;
 
 use crate::context::Admin;
+use crate::health::forced_recovery;
 use crate::queries;
 
 /// Returns the recovery plan, based on the members that this member can reach.
@@ -36,6 +37,7 @@ pub async fn plan(admin: &Admin) -> RecoveryPlan {
         has_ca: admin.member.ca_state().is_initialized(),
         is_declared: admin.member.ca().is_declared(),
         backup_target: admin.member.settings().get(BACKUP_TARGET),
+        remaining_steps: forced_recovery::check(&admin.member).map(|check| check.detail),
         members: members.collect(),
     })
 }

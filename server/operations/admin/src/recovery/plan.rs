@@ -35,6 +35,11 @@ pub(super) fn plan(cluster: &ClusterView) -> RecoveryPlan {
             quorum.describe(),
             quorum.describe_tolerance()
         );
+
+        if let Some(steps) = &cluster.remaining_steps {
+            "The cluster works, but its recovery is incomplete".clone_into(&mut plan.title);
+            plan.advice.clone_from(steps);
+        }
         return plan;
     }
 

@@ -71,6 +71,7 @@ fn plan_for(members: Vec<Participant>) -> RecoveryPlan {
         has_ca: true,
         is_declared: false,
         backup_target: None,
+        remaining_steps: None,
         members,
     })
 }
@@ -198,4 +199,22 @@ fn declared_hosts_join_without_tokens() {
         text.contains("joins by itself") && !text.contains("token"),
         "{text}"
     );
+}
+
+#[test]
+fn working_cluster_names_what_remains_of_a_recovery() {
+    let cluster = ClusterView {
+        remaining_steps: Some("Add the other hosts.".to_owned()),
+        members: vec![with(alive("a", 2, 50), |report| report.has_leader = true)],
+        ..ClusterView::default()
+    };
+
+    let plan = plan(&cluster);
+
+    assert!(
+        plan.title.ends_with("recovery is incomplete"),
+        "{}",
+        plan.title
+    );
+    assert_eq!(plan.advice, "Add the other hosts.");
 }
