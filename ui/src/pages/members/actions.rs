@@ -1,6 +1,6 @@
 //! Member actions: their buttons, and the reasons why they are disabled.
 
-use kvorum_admin_api::health::member_label;
+use kvorum_admin_api::health::{may_need_replacement, member_label};
 use kvorum_admin_api::upgrade::RestartMemberRequest;
 use kvorum_admin_api::{MemberAction, MemberId, MemberRole, endpoints};
 use kvorum_settings::{BACKUP_MEMBER, BACKUP_TARGET};
@@ -32,8 +32,7 @@ pub(super) fn Actions(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
     let member = Memo::new(move |_| {
         context.live.with(|live| {
             let member = find_member(live, id)?;
-            // A member that has only lost its link to the leader needs no replacement.
-            let is_unreachable = member.unreachable_since_unix_ms.is_some() && !member.is_cut_off;
+            let is_unreachable = may_need_replacement(live.overview.as_ref()?, member);
             let actions = available_actions(member.role, member.is_arbiter);
             Some((member_label(member), actions, is_unreachable))
         })

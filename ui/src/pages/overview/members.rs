@@ -1,7 +1,6 @@
 //! Table of the members: their role, when each led or was down, and their disks.
 
-use kvorum_admin_api::health::CheckName;
-use kvorum_admin_api::health::Severity;
+use kvorum_admin_api::health::{CheckName, Severity, may_need_replacement};
 use kvorum_admin_api::{HistoryPoint, Latency, MemberId, format};
 use kvorum_ui_logic::keys_url::escape;
 use kvorum_ui_logic::pages::overview::tiles::alert;
@@ -114,6 +113,10 @@ fn Member(id: MemberId) -> impl IntoView {
     let space = context.select(move |overview| {
         alert(overview, CheckName::DiskSpace, Some(&name.get())).map(Severity::word)
     });
+    let is_replaceable = context.select(move |overview| {
+        let mut members = overview.members.iter();
+        members.any(|member| member.id == id && may_need_replacement(overview, member))
+    });
     let watchers = recorded(|points, _| Some(format::count(points.last()?.watchers.into())));
 
     view! {
@@ -129,7 +132,7 @@ fn Member(id: MemberId) -> impl IntoView {
                 <Menu label=Signal::derive(move || format!("More actions: {}", name.get()))>
                     <a href="/members">{move || if is_root.get() { "Manage" } else { "Show details" }}</a>
                     <a href=move || format!("/metrics?member={}", escape(&name.get()))>"Show metrics"</a>
-                    <Show when=move || is_root.get() && state.get() == MemberState::Unreachable>
+                    <Show when=move || is_root.get() && is_replaceable.get()>
                         <a href=format!("/members?replace={}", id)>"Replace"</a>
                     </Show>
                 </Menu>

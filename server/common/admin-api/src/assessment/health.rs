@@ -8,6 +8,23 @@ pub use crate::health_check::{
 pub use crate::health_summary::{HealthSummary, Severity};
 use crate::{MemberRole, MemberStatus, Overview, format};
 
+/// Title of the check `member-down` if its subject is running.
+pub const LINK_DOWN: &str = "Link down";
+
+/// Returns `true` if a member is not online, and nothing shows that it has only lost a link.
+#[must_use]
+pub fn may_need_replacement(overview: &Overview, member: &MemberStatus) -> bool {
+    let label = member_label(member);
+    let is_witnessed = |check: &HealthCheck| check.title == LINK_DOWN && check.subject == label;
+    let follows_it =
+        |other: &MemberStatus| other.leader_id == Some(member.id) && !member.is_disk_stalled;
+
+    member.unreachable_since_unix_ms.is_some()
+        && !member.is_cut_off
+        && !overview.checks.iter().any(is_witnessed)
+        && !overview.members.iter().any(follows_it)
+}
+
 /// Returns the most urgent warning among the checks, or the failure tolerance of a healthy cluster. A warning that
 /// cannot be evaluated still counts; advice does not.
 #[must_use]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Warning};
 use kvorum_admin_api::health::{
-    CheckName, HealthCheck, OfflineCause, leader_of_others, member_label,
+    CheckName, HealthCheck, LINK_DOWN, OfflineCause, leader_of_others, member_label,
 };
 use kvorum_admin_api::quorum::Quorum;
 use kvorum_admin_api::{MemberId, MemberRole, MemberStatus, Overview, format};
@@ -97,7 +97,7 @@ pub(super) fn member_down(
         ),
         OfflineCause::Unreachable => match find_witness(input, member, is_settled) {
             Some(witness) => (
-                "Link down",
+                LINK_DOWN,
                 format!(
                     " It is running, because {} reaches it. {}",
                     member_label(witness),
@@ -109,7 +109,7 @@ pub(super) fn member_down(
         },
         OfflineCause::CutOff => match leader_without_link(input, member) {
             Some(leader) => (
-                "Link down",
+                LINK_DOWN,
                 format!(" {}", link_advice(&member_label(leader), &subject)),
             ),
             None => (
@@ -213,7 +213,7 @@ pub(super) fn links_down(
                  and routes to the peer ports.",
                 names.join(" and ")
             );
-            let check = HealthCheck::new(CheckName::MemberDown, Warning, "Link down", detail);
+            let check = HealthCheck::new(CheckName::MemberDown, Warning, LINK_DOWN, detail);
             check.about(&subject).with_remedy(link("View members", "/members"))
         })
     };

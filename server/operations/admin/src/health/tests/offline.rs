@@ -80,6 +80,12 @@ fn broken_link_to_the_leader_is_the_same_alert_on_every_member() {
 
     let mut cut_off = seen_by(2);
     assert_eq!(cut_off.evaluate(), ["No leader", "Link down"]);
+    let leader = &cut_off.overview.members[0];
+    assert!(!kvorum_admin_api::health::may_need_replacement(
+        &cut_off.overview,
+        leader
+    ));
+
     let detail = &cut_off.check(CheckName::NoLeader).detail;
     assert!(detail.contains("with a, which b follows"), "{detail}");
 }
