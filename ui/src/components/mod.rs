@@ -28,8 +28,8 @@ mod usage_bar;
 pub(crate) use author::author_badge;
 pub(crate) use breadcrumbs::Breadcrumbs;
 pub(crate) use charts::{
-    Chart, HeatmapChart, HistoryCharts, LeaderTerms, LeadershipBar, MemberTabs, PressureNotice,
-    RangeNotice, SpanTabs, TimeAxis, ZoomNotice, leader_marks,
+    Chart, FormerLeadershipBar, HeatmapChart, HistoryCharts, LeaderTerms, LeadershipBar,
+    MemberTabs, PressureNotice, RangeNotice, SpanTabs, TimeAxis, ZoomNotice, leader_marks,
 };
 pub(crate) use code_block::{CodeBlock, with_code};
 pub(crate) use copy_button::CopyButton;

@@ -2,6 +2,7 @@
 
 use kvorum_admin_api::{LeaderChange, LeaderChangeCause};
 
+use crate::charts::chart_span::ChartSpan;
 use crate::charts::plot::TimeRange;
 
 /// Start and end of a period, in Unix milliseconds.
@@ -21,6 +22,25 @@ pub fn terms(changes: &[LeaderChange], mut end_ms: u64) -> Vec<(&LeaderChange, P
 
     terms.reverse();
     terms
+}
+
+/// Returns the names of the members that led in a range, in alphabetical order.
+pub fn leaders(changes: &[LeaderChange], time: TimeRange) -> Vec<String> {
+    let terms = terms(changes, time.end_ms).into_iter();
+    let visible = terms.filter(|(_, period)| position(*period, time).is_some());
+
+    let mut names = Vec::from_iter(visible.map(|(change, _)| change.leader.clone()));
+    names.sort();
+    names.dedup();
+    names
+}
+
+/// Returns `true` if a change lies in the selected span. One that follows the current time has no end, because a change can be
+/// newer than the charts, which end at `now_ms`.
+pub fn is_in_span(change: &LeaderChange, span: ChartSpan, now_ms: u64) -> bool {
+    let end_ms = span.end_unix_s.map(|unix_s| unix_s * 1000);
+    let start_ms = end_ms.unwrap_or(now_ms).saturating_sub(span.seconds * 1000);
+    (start_ms..=end_ms.unwrap_or(u64::MAX)).contains(&change.unix_ms)
 }
 
 /// Returns the left edge and the width of a period in percent, or `None` if it is outside the range.
@@ -81,6 +101,31 @@ mod tests {
             .map(|(_, period)| period)
             .collect();
         assert_eq!(periods, [(1000, 5000), (5000, 6500), (8000, 9000)]);
+    }
+
+    #[test]
+    fn range_has_its_own_leaders_and_changes() {
+        let change = |unix_ms, leader: &str| LeaderChange {
+            unix_ms,
+            leader: leader.to_owned(),
+            ..LeaderChange::default()
+        };
+        let changes = [
+            change(90_000, "d"),
+            change(50_000, "c"),
+            change(20_000, "b"),
+            change(0, "a"),
+        ];
+        let time = TimeRange {
+            end_ms: 60_000,
+            span_ms: 30_000,
+        };
+
+        assert_eq!(leaders(&changes, time), ["b", "c"]);
+        assert_eq!(
+            changes.map(|change| is_in_span(&change, ChartSpan::between(30, 60), 100_000)),
+            [false, true, false, false]
+        );
     }
 
     #[test]

@@ -18,13 +18,24 @@ const LABELED_PERCENT_MIN: f64 = 22.0;
 /// One host's lane: since when it is a member, when it led, why that ended, and when it was down.
 #[component]
 pub(crate) fn LeadershipBar(member_id: MemberId) -> impl IntoView {
-    let history: HistoryContext = expect_context();
-    let terms = use_terms();
     let member = use_live().select(move |overview| {
         let mut members = overview.members.iter();
         let member = members.find(|member| member.id == member_id)?;
         Some((member.name.clone(), member.unreachable_since_unix_ms))
     });
+    lane(member.into())
+}
+
+/// The lane of a member that has been removed.
+#[component]
+pub(crate) fn FormerLeadershipBar(name: String) -> impl IntoView {
+    lane(Signal::stored(Some((name, None))))
+}
+
+/// `member` is the name, and the time since which it has been offline.
+fn lane(member: Signal<Option<(String, Option<u64>)>>) -> AnyView {
+    let history: HistoryContext = expect_context();
+    let terms = use_terms();
 
     let parts = move || {
         let (name, offline_since_ms) = member.get()?;

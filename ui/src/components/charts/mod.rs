@@ -10,6 +10,6 @@ mod range_controls;
 pub(crate) use chart::{Chart, TimeAxis};
 pub(crate) use heatmap_chart::HeatmapChart;
 pub(crate) use history_charts::{HistoryCharts, leader_marks};
-pub(crate) use leadership_bar::{LeaderTerms, LeadershipBar};
+pub(crate) use leadership_bar::{FormerLeadershipBar, LeaderTerms, LeadershipBar};
 pub(crate) use pressure_notice::PressureNotice;
 pub(crate) use range_controls::{MemberTabs, RangeNotice, SpanTabs, ZoomNotice};

@@ -1,6 +1,7 @@
 //! Leader changes: a timeline of who led and who was down, and the reason and pause of each change.
 
 use kvorum_admin_api::{LeaderChange, Series, explain, format, health};
+use kvorum_ui_logic::charts::chart_span::ChartSpan;
 use kvorum_ui_logic::charts::leadership;
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use kvorum_ui_logic::components::tile::Stat;
@@ -11,8 +12,8 @@ use leptos::prelude::*;
 use super::charts_link;
 use crate::charts::history::HistoryContext;
 use crate::components::{
-    ConfirmContext, LeadershipBar, PageHeader, PolledView, SpanTabs, Tile, TimeAxis, ZoomNotice,
-    table_card,
+    ConfirmContext, FormerLeadershipBar, LeadershipBar, PageHeader, PolledView, SpanTabs, Tile,
+    TimeAxis, ZoomNotice, table_card,
 };
 use crate::last_response;
 use crate::leader_changes::LeaderChanges;
@@ -32,7 +33,7 @@ pub(super) fn LeadersView() -> impl IntoView {
     let table = Signal::derive(move || {
         response
             .get()
-            .map(|changes| table(&changes, &history.recorded_since()))
+            .map(|changes| table(&changes, history.span.get(), history.time.get().end_ms))
     });
     let all = Signal::derive(move || {
         response
@@ -61,9 +62,11 @@ fn Tiles(changes: Signal<Vec<LeaderChange>>) -> impl IntoView {
     let time = history.time;
     // The first election of a cluster replaces no leader.
     let shown = Memo::new(move |_| {
-        let range = time.get().start_ms()..=time.get().end_ms;
+        let (span, now_ms) = (history.span.get(), time.get().end_ms);
         let mut changes = changes.get();
-        changes.retain(|change| range.contains(&change.unix_ms) && !change.previous.is_empty());
+        changes.retain(|change| {
+            leadership::is_in_span(change, span, now_ms) && !change.previous.is_empty()
+        });
         changes
     });
 
@@ -99,7 +102,7 @@ fn Tiles(changes: Signal<Vec<LeaderChange>>) -> impl IntoView {
     }
 }
 
-/// One lane for each member, above a common time axis.
+/// One lane for each member, and for each removed one that led in the range, above a common time axis.
 #[component]
 fn Lanes() -> impl IntoView {
     let members = use_live().select(|overview| {
@@ -108,6 +111,16 @@ fn Lanes() -> impl IntoView {
             .map(|member| (member.id, health::member_label(member)))
             .collect::<Vec<_>>()
     });
+    let history: HistoryContext = expect_context();
+    let changes = last_response::response(expect_context::<LeaderChanges>().state);
+    let removed = Memo::new(move |_| {
+        let mut names = leadership::leaders(&changes.get().unwrap_or_default(), history.time.get());
+        members.with(|members| names.retain(|name| members.iter().all(|member| member.1 != *name)));
+        names
+    });
+    let removed_lane =
+        |name: String| view! { <b>{format!("{name} (removed)")}</b><FormerLeadershipBar name/> };
+
     let phase = |phase: &'static str, name: &'static str| view! { <span class="legend"><i data-phase=phase></i>{name}</span> };
     let cause = |level: &'static str, name: &'static str| view! { <span class="legend" data-level=level><i class="dot"></i>{name}</span> };
 
@@ -129,6 +142,7 @@ fn Lanes() -> impl IntoView {
                     <b>{member.1}</b>
                     <LeadershipBar member_id=member.0/>
                 </For>
+                {move || removed.get().into_iter().map(removed_lane).collect_view()}
                 <div class="lane-axis"><TimeAxis/></div>
             </div>
         </figure>
@@ -141,7 +155,7 @@ fn pause(change: &LeaderChange) -> String {
         .map_or_else(|| "–".to_owned(), |_| explain::describe_pause(change))
 }
 
-fn table(changes: &[LeaderChange], since: &str) -> DataTable {
+fn table(changes: &[LeaderChange], span: ChartSpan, now_ms: u64) -> DataTable {
     let row = |change: &LeaderChange| {
         let level = explain::leader_change_severity(&change.cause).word();
         TableRow {
@@ -166,11 +180,20 @@ fn table(changes: &[LeaderChange], since: &str) -> DataTable {
         }
     };
 
+    let shown = changes
+        .iter()
+        .filter(|change| leadership::is_in_span(change, span, now_ms));
+    let outside = changes.len() - shown.clone().count();
+    let note = format!(
+        "{} more outside this time range",
+        format::count(outside as u64)
+    );
+
     DataTable {
         title: "Leader changes".to_owned(),
-        notes: Vec::new(),
+        notes: Vec::from_iter((outside > 0).then_some(note)),
         columns: &["Time", "Type", "Change", "Reason", "Pause", "Term", "Links"],
-        rows: changes.iter().take(ROWS_MAX).map(row).collect(),
-        empty: format!("No leader changes{since}."),
+        rows: shown.take(ROWS_MAX).map(row).collect(),
+        empty: "No leader changes in this time range.".to_owned(),
     }
 }
