@@ -132,7 +132,7 @@ pub(crate) fn LogsPage() -> impl IntoView {
 
     view! {
         <div class="page filters">
-            <PageHeader help="Recent log lines of all members, merged by time.">
+            <PageHeader help="Recent log lines of all members, merged by time. Audit events are omitted; the Timeline has them.">
                 <button on:click=pause>{move || if paused.get() { "Resume" } else { "Pause" }}</button>
                 <a class="button" href=endpoints::DownloadSupportBundle::ROUTE.path download="" rel="external" title=hint>"Support bundle"</a>
                 <a class="button primary" href="data:," download="kvorum-log.txt" on:click=download>"Export"</a>
