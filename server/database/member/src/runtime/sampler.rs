@@ -34,6 +34,10 @@ pub(crate) fn run(shared: &Arc<MemberState>) {
 
         let leader = shared.published.leader.load(Ordering::Relaxed);
         let gauges = gauges(shared, leader);
+        if let Some(free_bytes) = gauges.disk_free_bytes {
+            shared.disk_pressure.record_free_space(free_bytes);
+        }
+
         sampler.sample(history, metrics, &peer_traffic(shared), &gauges, end);
         exchange_with_peers(shared, end);
         history.observe_cluster(&cluster_view(shared), shared.moment());

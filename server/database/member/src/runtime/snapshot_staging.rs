@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use kvorum_peer::{SnapshotSink, Staged};
-use kvorum_storage::{RealDisk, SnapshotChunkError, SnapshotWriter};
+use kvorum_storage::{DataDir, RealDisk, SnapshotChunkError, SnapshotWriter};
 
 use crate::cluster::earlier_files;
 use crate::state::MemberState;
@@ -18,15 +18,19 @@ struct DataDirSink {
     writer: SnapshotWriter,
     /// The transport, which owns the sink, is part of this state.
     shared: Weak<MemberState>,
+    /// Free space before the first chunk, in bytes.
+    free_bytes: u64,
 }
 
 /// Returns the sink for a new snapshot, and discards the previous one.
 pub(crate) fn start(shared: &Arc<MemberState>) -> Result<Box<dyn SnapshotSink>, BoxError> {
     let writer = SnapshotWriter::new(Arc::new(RealDisk::new(&shared.options.data_dir)));
+    let free_bytes = DataDir::free_bytes(&shared.options.data_dir).unwrap_or(u64::MAX);
     let shared = Arc::downgrade(shared);
     Ok(Box::new(DataDirSink {
-        writer: writer.map_err(|error| handle_failure(&shared, error.into()))?,
+        writer: writer.map_err(|error| handle_failure(&shared, error.into(), free_bytes, 0))?,
         shared,
+        free_bytes,
     }))
 }
 
@@ -36,22 +40,38 @@ impl SnapshotSink for DataDirSink {
     }
 
     fn write(&mut self, chunk: &[u8]) -> Result<(), BoxError> {
-        let written = self.writer.write_chunk(chunk).map(drop);
-        written.map_err(|error| handle_failure(&self.shared, error))
+        let chunks = self.next_chunk_number();
+        let written = self.writer.write_chunk(chunk);
+        written.map_err(|error| handle_failure(&self.shared, error, self.free_bytes, chunks))?;
+
+        if let Some(shared) = self.shared.upgrade() {
+            shared.disk_pressure.record_stored_chunks(chunks);
+        }
+        Ok(())
     }
 
     fn finish(self: Box<Self>) -> Result<Staged, BoxError> {
-        let Self { writer, shared } = *self;
+        let Self {
+            writer,
+            shared,
+            free_bytes,
+        } = *self;
+        let chunks = writer.next_chunk_number();
         let staged = writer.finish();
-        Ok(Box::new(
-            staged.map_err(|error| handle_failure(&shared, error))?,
-        ))
+        Ok(Box::new(staged.map_err(|error| {
+            handle_failure(&shared, error, free_bytes, chunks)
+        })?))
     }
 }
 
 /// Records a failure of the disk. If that is full, deletes the earlier files that are expendable, or else names them in
 /// the error. A member without data cannot report its health, but the leader shows this error.
-fn handle_failure(shared: &Weak<MemberState>, error: SnapshotChunkError) -> BoxError {
+fn handle_failure(
+    shared: &Weak<MemberState>,
+    error: SnapshotChunkError,
+    free_bytes: u64,
+    chunks: u64,
+) -> BoxError {
     let (Some(shared), SnapshotChunkError::Storage(cause)) = (shared.upgrade(), &error) else {
         return error.into();
     };
@@ -62,6 +82,8 @@ fn handle_failure(shared: &Weak<MemberState>, error: SnapshotChunkError) -> BoxE
         since: earlier.map_or_else(Instant::now, |earlier| earlier.since),
         applied: shared.published.applied.load(Ordering::Relaxed),
         is_out_of_space,
+        free_bytes,
+        chunks,
     });
 
     let data_dir = &shared.options.data_dir;

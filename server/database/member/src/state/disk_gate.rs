@@ -107,6 +107,27 @@ pub(crate) struct SnapshotFailure {
     /// Applied index at that time. The failure is over once it has advanced.
     pub(crate) applied: u64,
     pub(crate) is_out_of_space: bool,
+    /// Free space when the last attempt began, in bytes, and the number of chunks that it has stored.
+    pub(crate) free_bytes: u64,
+    pub(crate) chunks: u64,
+}
+
+impl DiskPressure {
+    /// Ends a failure for lack of space if the disk now has clearly more. The leader's next attempt can be 30 s away.
+    pub(crate) fn record_free_space(&self, free_bytes: u64) {
+        const GAIN_MIN_BYTES: u64 = 1 << 20;
+
+        self.snapshot_failure.lock().take_if(|failure| {
+            let gain_bytes = free_bytes.saturating_sub(failure.free_bytes);
+            failure.is_out_of_space && gain_bytes >= GAIN_MIN_BYTES.max(failure.free_bytes / 8)
+        });
+    }
+
+    /// Ends a failure if an attempt has got clearly further than the last one. A large snapshot can take minutes.
+    pub(crate) fn record_stored_chunks(&self, chunks: u64) {
+        let mut failure = self.snapshot_failure.lock();
+        failure.take_if(|failure| chunks > failure.chunks + failure.chunks / 8 + 1);
+    }
 }
 
 /// What a member knows about the disks of the others.
@@ -142,6 +163,28 @@ mod tests {
     use super::*;
 
     const MIB: u64 = 1 << 20;
+
+    #[test]
+    fn snapshot_failure_ends_with_more_space_or_more_progress() {
+        let has_ended = |free_mib: u64, chunks: u64| {
+            let pressure = DiskPressure::default();
+            *pressure.snapshot_failure.lock() = Some(SnapshotFailure {
+                since: std::time::Instant::now(),
+                applied: 0,
+                is_out_of_space: true,
+                free_bytes: 40 * MIB,
+                chunks: 40,
+            });
+
+            pressure.record_free_space(free_mib * MIB);
+            pressure.record_stored_chunks(chunks);
+            pressure.snapshot_failure.lock().is_none()
+        };
+
+        assert!(!has_ended(41, 41));
+        assert!(has_ended(100, 0));
+        assert!(has_ended(0, 50));
+    }
 
     #[tokio::test]
     async fn each_measurement_admits_a_part_of_the_space() {
