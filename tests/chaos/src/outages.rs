@@ -3,7 +3,6 @@
 //! The clients of the load may all be waiting for one failed member. So each server also gets clients of its own, whose
 //! writes go through the log but change no key.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -13,7 +12,6 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::load::Endpoints;
-use crate::model::HostId;
 
 /// A time without an acknowledged write must be reported from this length, in milliseconds. The definition has 5 s, and
 /// members observe once per second.
@@ -24,10 +22,6 @@ const TOLERANCE_MS: u64 = 4000;
 const UNRECORDED_MS: u64 = 5000;
 /// Unless all members had stopped, an outage must contain this long a time without an acknowledged write.
 const PLAUSIBLE_MS: u64 = 3000;
-/// Duration of an election from which the manual allows the outage of a frozen majority to go unrecorded.
-const SLOW_ELECTION_MS: u64 = 2000;
-/// Time after such a freeze in which a leader that has kept its term has not recorded the outage yet.
-const RECORDING_MS: u64 = 3000;
 /// Time between two interruptions below which the manual allows them to be recorded as one.
 const UNNOTICED_RECOVERY_MS: u64 = 2000;
 
@@ -41,71 +35,6 @@ pub(crate) struct Witnesses {
     clients: JoinSet<()>,
     /// Times of the acknowledged writes, in Unix milliseconds.
     acknowledged: Arc<Mutex<Vec<u64>>>,
-    pub(crate) freezes: Freezes,
-}
-
-/// The two situations in which frozen members may record an outage wrongly; see *Outages* in the manual's `monitoring`.
-/// Times are in Unix milliseconds.
-#[derive(Debug, Default)]
-pub(crate) struct Freezes {
-    /// Hosts that are frozen now: since when, and the other members that have kept running since.
-    current: BTreeMap<HostId, (u64, Vec<HostId>)>,
-    /// Moments at which a frozen majority began to run again.
-    majority_ends: Vec<u64>,
-    /// Moments at which a member has stopped.
-    stops: Vec<u64>,
-    /// Start and end of each freeze whose member was the only one that kept running.
-    of_survivors: Vec<(u64, u64)>,
-}
-
-impl Freezes {
-    /// Records that `host` is being frozen while the members on `others` run.
-    pub(crate) fn begin(&mut self, host: HostId, others: Vec<HostId>) {
-        self.current.entry(host).or_insert((unix_ms(), others));
-    }
-
-    /// Records that `host` runs again, in a cluster with this number of voters.
-    pub(crate) fn end(&mut self, host: HostId, voters: usize) {
-        if self.current.len() > voters / 2 {
-            self.majority_ends.push(unix_ms());
-        }
-
-        if let Some((start, others)) = self.current.remove(&host)
-            && others.is_empty()
-        {
-            self.of_survivors.push((start, unix_ms()));
-        }
-    }
-
-    /// Records that the process on `host` has ended.
-    pub(crate) fn record_stop(&mut self, host: HostId) {
-        self.stops.push(unix_ms());
-        self.current.remove(&host);
-        for (_, others) in self.current.values_mut() {
-            others.retain(|other| *other != host);
-        }
-    }
-
-    /// Returns `true` if a time without writes had a frozen majority, and a slow election or the stop of a member followed.
-    fn may_hide(&self, from: u64, to: u64) -> bool {
-        let is_before_stop = |end: u64| {
-            let mut stops = self.stops.iter();
-            stops.any(|stop| (end..end + RECORDING_MS).contains(stop))
-        };
-
-        // A write can be acknowledged a moment before the end of the freeze is noted.
-        let mut ends = self
-            .majority_ends
-            .iter()
-            .filter(|end| (from + 1..to + TOLERANCE_MS).contains(end));
-        ends.any(|end| end + SLOW_ELECTION_MS <= to || is_before_stop(*end))
-    }
-
-    /// Returns `true` if an outage may include this moment although the cluster worked.
-    fn may_include(&self, at: u64) -> bool {
-        let mut freezes = self.of_survivors.iter();
-        freezes.any(|(start, end)| (*start..=*end).contains(&at))
-    }
 }
 
 impl Witnesses {
@@ -135,7 +64,6 @@ impl Witnesses {
         judge(
             &self.acknowledged.lock().expect("no client panics"),
             outages,
-            &self.freezes,
         )
     }
 }
@@ -165,7 +93,7 @@ fn unix_ms() -> u64 {
     now.expect("the clock is set").as_millis() as u64
 }
 
-fn judge(acknowledged: &[u64], outages: &[Value], freezes: &Freezes) -> Result<usize, String> {
+fn judge(acknowledged: &[u64], outages: &[Value]) -> Result<usize, String> {
     let gaps = |min_ms| {
         acknowledged
             .windows(2)
@@ -193,7 +121,7 @@ fn judge(acknowledged: &[u64], outages: &[Value], freezes: &Freezes) -> Result<u
             };
             start <= to.min(from + TOLERANCE_MS + unrecorded_ms) && to <= end + TOLERANCE_MS
         };
-        if !outages.iter().any(covers) && !freezes.may_hide(from, to) {
+        if !outages.iter().any(covers) {
             return wrong(format!("missed the outage of {} ms from {from}", to - from));
         }
     }
@@ -215,18 +143,13 @@ fn judge(acknowledged: &[u64], outages: &[Value], freezes: &Freezes) -> Result<u
         let (start, end) = period(outage);
         let is_inside = |at: &&u64| start + TOLERANCE_MS < **at && **at + TOLERANCE_MS < end;
         let mut inside = acknowledged.iter().filter(is_inside);
-        if let Some(at) =
-            inside.find(|at| !freezes.may_include(**at) && !is_in_brief_recovery(**at))
-        {
+        if let Some(at) = inside.find(|at| !is_in_brief_recovery(**at)) {
             return wrong(format!(
                 "a write succeeded at {at}, in the outage from {start}"
             ));
         }
 
-        // The freeze can turn a short loss of quorum into an outage.
-        let is_lengthened = freezes.may_include(start.midpoint(end));
         if outage["cause"]["kind"] != "all_stopped"
-            && !is_lengthened
             && !gaps(PLAUSIBLE_MS).any(|(from, to)| from < end && start < to)
         {
             return wrong(format!("invented the outage from {start}"));
@@ -242,87 +165,28 @@ mod tests {
     use super::*;
 
     /// Judges outages, given in seconds, of a cluster that has committed nothing from 10 to 20 s and from 40 to 50 s.
-    fn judge_periods(periods: &[(u64, u64)], freezes: &Freezes) -> Result<usize, String> {
+    fn judge_periods(periods: &[(u64, u64)]) -> Result<usize, String> {
         let acknowledged = Vec::from_iter((0..=10).chain(20..=40).chain(50..70).map(|s| s * 1000));
         let outage = |(start, end): &(u64, u64)| json!({"start_unix_ms": start * 1000, "duration_ms": (end - start) * 1000});
-        judge(
-            &acknowledged,
-            &Vec::from_iter(periods.iter().map(outage)),
-            freezes,
-        )
+        judge(&acknowledged, &Vec::from_iter(periods.iter().map(outage)))
     }
 
     #[test]
     fn finds_missed_merged_and_invented_outages() {
-        let verdict = |periods| judge_periods(periods, &Freezes::default());
-
-        assert_eq!(verdict(&[(11, 20), (39, 52)]), Ok(2));
-        verdict(&[(10, 20)]).expect_err("missed");
-        verdict(&[(10, 50)]).expect_err("merged");
-        verdict(&[(10, 20), (40, 50), (60, 65)]).expect_err("invented");
+        assert_eq!(judge_periods(&[(11, 20), (39, 52)]), Ok(2));
+        judge_periods(&[(10, 20)]).expect_err("missed");
+        judge_periods(&[(10, 50)]).expect_err("merged");
+        judge_periods(&[(10, 20), (40, 50), (60, 65)]).expect_err("invented");
     }
 
     #[test]
     fn interruptions_may_be_merged_only_across_a_brief_recovery() {
         let verdict = |stopped| {
             let outage = json!({"start_unix_ms": 1000, "duration_ms": 19_000});
-            judge(
-                &[0, 1000, 10_000, stopped, 20_000],
-                &[outage],
-                &Freezes::default(),
-            )
+            judge(&[0, 1000, 10_000, stopped, 20_000], &[outage])
         };
 
         assert_eq!(verdict(11_600), Ok(1));
         verdict(12_000).expect_err("the cluster has worked for two seconds");
-    }
-
-    #[test]
-    fn frozen_majority_excuses_a_missed_outage_only_with_a_slow_election_or_a_stop() {
-        let verdict = |end_ms, stop_ms| {
-            let freezes = Freezes {
-                majority_ends: vec![end_ms],
-                stops: vec![stop_ms],
-                ..Freezes::default()
-            };
-            judge_periods(&[(10, 20)], &freezes)
-        };
-
-        assert_eq!(verdict(47_000, 0), Ok(1));
-        assert_eq!(verdict(49_000, 51_000), Ok(1));
-        verdict(49_000, 52_000).expect_err("the election was fast, and the stop late");
-        verdict(17_000, 18_000).expect_err("that was another outage");
-    }
-
-    #[test]
-    fn frozen_survivor_lengthens_an_outage_only_by_its_freeze() {
-        let freezes = Freezes {
-            of_survivors: vec![(30_000, 48_000)],
-            ..Freezes::default()
-        };
-
-        assert_eq!(judge_periods(&[(10, 20), (30, 50)], &freezes), Ok(2));
-        judge_periods(&[(10, 20), (22, 50)], &freezes).expect_err("starts before the freeze");
-    }
-
-    #[test]
-    fn only_majorities_and_sole_survivors_are_recorded() {
-        let mut freezes = Freezes::default();
-        let counts = |freezes: &Freezes| (freezes.majority_ends.len(), freezes.of_survivors.len());
-
-        freezes.begin(1, vec![2, 3]);
-        freezes.record_stop(2);
-        freezes.end(1, 3);
-        assert_eq!(counts(&freezes), (0, 0));
-
-        freezes.begin(1, vec![2, 3]);
-        freezes.begin(2, vec![1, 3]);
-        freezes.end(2, 3);
-        assert_eq!(counts(&freezes), (1, 0));
-
-        freezes.record_stop(2);
-        freezes.record_stop(3);
-        freezes.end(1, 3);
-        assert_eq!(counts(&freezes), (1, 1));
     }
 }

@@ -23,7 +23,7 @@ use tokio::runtime::Handle;
 use crate::files;
 use crate::invariant::{Invariant, Outcome};
 use crate::load::{Endpoints, History, Load, LoadOptions};
-use crate::model::{Fault, HOSTS, HostId, Model, Voter};
+use crate::model::{Fault, HOSTS, HostId, Model};
 use crate::outages::Witnesses;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -242,16 +242,12 @@ impl Site {
     }
 
     /// Suspends the server, as in a paused virtual machine.
-    pub(crate) fn freeze(&mut self, host: HostId) {
-        let is_other = |voter: &Voter| voter.host != host && self.is_running(voter.host);
-        let others = self.model.hosts(is_other);
-        self.witnesses.freezes.begin(host, others);
+    pub(crate) fn freeze(&self, host: HostId) {
         self.signal(host, Signal::STOP);
     }
 
-    pub(crate) fn unfreeze(&mut self, host: HostId) {
+    pub(crate) fn unfreeze(&self, host: HostId) {
         self.signal(host, Signal::CONT);
-        self.witnesses.freezes.end(host, self.model.voters.len());
     }
 
     /// Keeps the log writes of a running server from returning. A tmpfs cannot be frozen, so this traces its log thread.
@@ -292,7 +288,6 @@ impl Site {
 
     pub(crate) fn kill(&mut self, host: HostId) {
         self.resume_log(host);
-        self.witnesses.freezes.record_stop(host);
         if let Some(Service::Running(mut child)) = self.services.insert(host, Service::Stopped) {
             let killed = child.kill().and_then(|()| child.wait());
             killed.expect("failed to kill a member");
@@ -302,7 +297,6 @@ impl Site {
     /// Stops the server cleanly.
     pub(crate) fn stop(&mut self, host: HostId) -> Outcome {
         self.signal(host, Signal::TERM);
-        self.witnesses.freezes.record_stop(host);
         let Some(Service::Running(mut child)) = self.services.insert(host, Service::Stopped) else {
             return Ok(());
         };

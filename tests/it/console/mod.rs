@@ -16,6 +16,7 @@ mod leases;
 mod maintenance;
 mod prefixes;
 mod random_calls;
+mod rates;
 mod reverse_proxy;
 mod schemathesis;
 mod settings;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kvorum_storage::{Disk, RealDisk};
 use kvorum_telemetry::history::History;
-use kvorum_telemetry::history::availability::{Moment, lasting_pauses};
+use kvorum_telemetry::history::availability::Moment;
 use kvorum_tests::cli::{output, succeeded};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
@@ -126,8 +126,7 @@ fn check_history(member: &Member, outages_ms: &[u64]) {
         is_time_known: true,
         clock_offset_ms: 0,
     });
-    let pauses = lasting_pauses(&[record], false);
-    let earlier = pauses.iter().filter(|pause| pause.term < Some(4));
+    let earlier = record.pauses.iter().filter(|pause| pause.term < Some(4));
     let durations = earlier.filter_map(|pause| pause.outage.duration_ms);
     assert_eq!(Vec::from_iter(durations), outages_ms);
 }

@@ -1,10 +1,13 @@
 //! What a site says about its outages afterward.
 
+use std::time::Duration;
+
 use kvorum_tests::cli::{succeeded, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::{WAIT_TIMEOUT, until};
+use rustix::process::Signal;
 
 use super::notifications::receiver;
 use super::site::Site;
@@ -73,6 +76,52 @@ fn lost_quorum_names_its_hosts() {
         let host = &availability["hosts"][1];
         let was_down = host["name"] == "m1" && host["down"][0]["end_unix_ms"].is_u64();
         was_down.then_some(()).ok_or(availability.to_string())
+    });
+
+    // The cause outlasts its witness.
+    until(|| {
+        let mut members = cluster.members.iter();
+        let is_recorded = members.any(|member| member.log().contains("recorded outage"));
+        is_recorded
+            .then_some(())
+            .ok_or("no member has recorded the outage")
+    });
+    cluster.stop(2);
+    wait_for(&cluster.members[0], &["status"], &["Down once", CAUSE]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
+async fn freeze_of_all_members_is_an_outage_although_the_leader_then_dies() {
+    const FREEZE: Duration = Duration::from_secs(8);
+    let mut cluster = Cluster::start("frozen-site", 3);
+    let leader = cluster.wait_for_stable_leader().await;
+    for member in &cluster.members {
+        until(|| {
+            let hosts = member.admin("GET /admin/v1/availability", None).body["hosts"].take();
+            hosts[2].is_object().then_some(()).ok_or(hosts)
+        });
+    }
+
+    cluster
+        .members
+        .iter()
+        .for_each(|member| member.process().signal(Signal::STOP));
+    tokio::time::sleep(FREEZE).await;
+    cluster
+        .members
+        .iter()
+        .for_each(|member| member.process().signal(Signal::CONT));
+    cluster.kill(leader);
+
+    let member = &cluster.members[(leader + 1) % 3];
+    until(|| {
+        let outages = member.admin("GET /admin/v1/availability", None).body["outages"].take();
+        let duration = outages[0]["duration_ms"]
+            .as_u64()
+            .map(Duration::from_millis);
+        let is_listed = outages[0]["is_ongoing"] == false && duration >= Some(FREEZE);
+        is_listed.then_some(()).ok_or(outages)
     });
 }
 

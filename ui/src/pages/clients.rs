@@ -78,7 +78,8 @@ fn fetch(query: String) -> TablesFuture {
 
 fn tables(report: &TrafficReport) -> Vec<DataTable> {
     let mut notes = vec![format!(
-        "All clients: {} requests/s, {} received, {} sent",
+        "All clients, over {}: {} requests/s, {} received, {} sent",
+        format::duration(report.covered_s.round() as u64 * 1000),
         format::rate(report.total.requests_per_s),
         throughput(report.total.received_bytes_per_s),
         throughput(report.total.sent_bytes_per_s)
@@ -90,6 +91,12 @@ fn tables(report: &TrafficReport) -> Vec<DataTable> {
         notes.push(format!(
             "No response from {}; their traffic is missing",
             report.unreachable_members.join(", ")
+        ));
+    }
+    if !report.restarted_members.is_empty() {
+        notes.push(format!(
+            "{} started after this range began; their earlier traffic is missing",
+            report.restarted_members.join(", ")
         ));
     }
 

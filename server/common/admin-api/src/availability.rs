@@ -9,7 +9,7 @@ const DAY_MS: u64 = 86_400_000;
 /// Longest shutdown that is routine work. It leaves time to reboot a host.
 const ROUTINE_MS_MAX: u64 = 5 * 60_000;
 
-/// Outages and downtime of the last 14 days, as far as the reachable members have recorded them.
+/// Outages and downtime of the last 14 days.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Availability {
@@ -56,8 +56,8 @@ pub enum OutageCause {
     },
     /// Too few voters could reach each other, or store writes.
     NoQuorum {
-        /// Names of the voters that the reporting member could not reach, or whose disks had stalled; empty if none was
-        /// measured as down.
+        /// Names of the voters that the reporting member could not reach, or whose disks had stalled; empty if the cause
+        /// is unknown.
         unreachable: Vec<String>,
     },
     /// A majority was connected, but had no leader.
@@ -206,8 +206,8 @@ impl OutageCause {
             Self::AllStopped { was_shutdown: true } => "all members were shut down".to_owned(),
             Self::AllStopped { .. } => "all members stopped at once, without a shutdown".to_owned(),
             Self::NoQuorum { unreachable } => match unreachable.split_last() {
-                None if is_ongoing => "no majority commits writes".to_owned(),
-                None => "no majority committed writes".to_owned(),
+                None if is_ongoing => "no majority commits writes; the cause is unknown".to_owned(),
+                None => "no majority committed writes; the cause is unknown".to_owned(),
                 Some((only, [])) => format!("no quorum, because {only} {was} unavailable"),
                 Some((last, rest)) => format!(
                     "no quorum, because {} and {last} {were} unavailable",

@@ -69,7 +69,7 @@ pub use error::{ErrorBody, ErrorCode};
 pub use event::OverviewEvent;
 pub use history::{
     ClientOrigin, CommitStages, DiskReport, ErrorRate, HistoryPoint, HistoryResponse, Latency,
-    LatencyQuantiles, LeaderChange, LeaderChangeCause, NetworkRates, PrefixUsage, Pressure,
+    LatencyQuantiles, LeaderChange, LeaderChangeCause, NetworkRates, PrefixUsage, Pressure, Rate,
     RequestRates, RoundTrip, STATUS_CODE_NAMES, Series, SlowRequest, StorageUsage, TrafficEntry,
     TrafficRates, TrafficReport, UnreachableMember, events,
 };

@@ -182,7 +182,7 @@ pub struct TrafficQuery {
     /// Length of the span, in seconds.
     #[cfg_attr(feature = "openapi", param(minimum = 10, maximum = 3600))]
     pub span_s: u64,
-    /// Last second of the span, in Unix time. The default is now. Members keep one hour, in intervals of 30 seconds.
+    /// Last second of the span, in Unix time. The default is now. Members keep one hour.
     #[cfg_attr(feature = "openapi", param(maximum = 4_294_967_295_u32))]
     pub to: Option<u32>,
 }

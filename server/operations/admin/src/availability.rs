@@ -1,119 +1,254 @@
-//! Outages of the cluster and downtime of its hosts, from the records of the reachable members. Needs no quorum.
+//! Records each outage of the cluster once, and reports the outages and the downtime of hosts. A report needs no quorum.
+//!
+//! Any member that has seen something suspicious queries the voters, and adds what has finished to a replicated record. The
+//! rule is in [`kvorum_telemetry::history::availability`].
 
 use std::time::Duration;
 
 use kvorum_admin_api::availability::Availability;
-use kvorum_admin_api::availability::OutageCause;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
-use kvorum_admin_api::{MemberId, MemberReport, MemberResponse};
+use kvorum_admin_api::{LeaderChangeCause, MemberResponse};
+use kvorum_core::MemberId;
+use kvorum_core::console::RECORD_BYTES_MAX;
+use kvorum_proto::AuditOperation;
 use kvorum_telemetry::Condition;
 use kvorum_telemetry::history::availability::{
-    AvailabilityRecord, Pause, lasting_pauses, merge_availability, merge_pauses,
+    Findings, PAUSES_MAX, Pause, Testimony, find_outages, merge_availability,
 };
 
 use crate::context::Admin;
 use crate::queries;
 
+/// Task record with the finished pauses, oldest first, as JSON.
+const RECORD: &str = "outages";
 const WRITES_FAILING: Condition = Condition::new(
     CheckName::WritesFailing,
     CheckSeverity::Critical,
     "Writes failing",
 )
 .with_link("View latency", "/metrics/latency");
-const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of exchanges after a change. The members notice the end of an outage at different moments.
-const EXCHANGES: u32 = 8;
+const QUERY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Copies the outages that other members have recorded, and reports one in which the cluster looks healthy. Never
-/// completes. It sends queries only after a member has seen something that may be an outage.
-pub(crate) async fn exchange(admin: &Admin) {
+/// Records the outages, and reports one in which the cluster looks healthy. Never completes. It sends queries only after a
+/// member has seen something that may be an outage.
+pub(crate) async fn record_outages(admin: &Admin) {
     let member = &admin.member;
-    let history = member.telemetry().history();
-    let (mut seen, mut remaining) = (None, 0);
+    let mut settled = None;
 
     loop {
-        tokio::time::sleep(EXCHANGE_INTERVAL).await;
+        tokio::time::sleep(QUERY_INTERVAL).await;
         let peer_versions = admin.process.health.reported(|report| report.outages);
-        let versions = Some((history.availability_version(), peer_versions));
-        if versions != seen || member.local_checks().is_set(WRITES_FAILING) {
-            (seen, remaining) = (versions, EXCHANGES);
-        }
-        if remaining == 0 {
+        let versions = Some((record_version(admin), peer_versions));
+        let has_gaps = member.telemetry().history().availability_version() > 0;
+        if versions == settled && !has_gaps {
             continue;
         }
-        remaining -= 1;
 
-        let (records, has_majority) = records(admin).await;
-        if has_majority {
-            let is_leader = member.leader() == member.identity().member_id.0;
-            history.adopt_pauses(lasting_pauses(&records, is_leader));
+        let (version, recorded) = recorded(admin);
+        let testimony = query_voters(admin).await;
+        let findings = find_outages(&testimony, &recorded);
+        report_failing_writes(admin, &findings);
+
+        let is_pending = !findings.pending.is_empty();
+        let is_settled = settle(admin, &testimony, findings, version, recorded).await;
+        settled = versions.filter(|_| is_settled && !is_pending);
+    }
+}
+
+fn report_failing_writes(admin: &Admin, findings: &Findings) {
+    // Other checks report a known cause.
+    let member = &admin.member;
+    let is_failing =
+        findings.pending.iter().any(Pause::is_unexplained) && !member.space_status().is_disk_full;
+
+    let detail = "No write has been committed for at least 5 s, although clients are trying. Check the members' disks, \
+                  and the links between them for lost packets or a wrong MTU.";
+    member
+        .local_checks()
+        .set(WRITES_FAILING, is_failing.then(|| detail.to_owned()));
+}
+
+/// Adds the finished pauses to this `version` of the record, and drops this member's gaps. Returns `false` if that has to be
+/// repeated, because there is no quorum or another member was faster.
+async fn settle(
+    admin: &Admin,
+    testimony: &Testimony,
+    findings: Findings,
+    version: u64,
+    recorded: Vec<Pause>,
+) -> bool {
+    let member = &admin.member;
+    let history = member.telemetry().history();
+
+    // A member that has just started may not have applied the latest record yet.
+    let Some(until) = findings.settled_until.filter(|_| member.is_ready()) else {
+        return false;
+    };
+
+    let mut pauses = recorded.clone();
+    pauses.extend(worth_keeping(admin, findings.finished));
+    correct_restart(admin, &mut pauses);
+    if pauses != recorded {
+        let value = encode(&mut pauses);
+        let stored = member
+            .settings()
+            .put_record(RECORD, version, value.into())
+            .await;
+        if stored.is_err() {
+            return false;
         }
 
-        // Other checks report a known cause.
-        let is_unexplained = |pause: &Pause| {
-            pause.outage.is_ongoing
-                && pause.outage.cause
-                    == OutageCause::NoQuorum {
-                        unreachable: Vec::new(),
-                    }
-        };
-        let is_failing = merge_pauses(&records).last().is_some_and(is_unexplained)
-            && !member.space_status().is_disk_full;
-        let detail = "No write has been committed for at least 5 s, although clients are trying. Check the members' disks, \
-                      and the links between them for lost packets or a wrong MTU.";
-        member
-            .local_checks()
-            .set(WRITES_FAILING, is_failing.then(|| detail.to_owned()));
+        for pause in pauses
+            .iter()
+            .filter(|pause| !pause.is_brief && !recorded.contains(pause))
+        {
+            tracing::info!(outage = pause.outage.describe(), "recorded outage");
+        }
     }
+
+    history.settle_outages(&pauses, until, member.moment());
+    if findings.pending.is_empty()
+        && let Some(availability) = merge_availability(testimony, pauses, &host_names(admin))
+    {
+        history.inherit_hosts(&availability.hosts);
+    }
+    true
+}
+
+/// Drops the pauses that are too brief for an outage, except those before an election that its leader cannot explain.
+fn worth_keeping(admin: &Admin, mut pauses: Vec<Pause>) -> Vec<Pause> {
+    let mut unexplained = admin.member.telemetry().history().leader_changes(&[]);
+    unexplained.retain(|change| {
+        matches!(
+            change.cause,
+            LeaderChangeCause::Unknown | LeaderChangeCause::Started
+        )
+    });
+
+    let explains = |pause: &Pause| {
+        unexplained
+            .iter()
+            .any(|change| Some(change.term) == pause.term)
+    };
+    pauses.retain(|pause| !pause.is_brief || explains(pause));
+    pauses
+}
+
+/// Lets the leader that has ended a stop of all members measure it again, because the clocks may have been set since.
+fn correct_restart(admin: &Admin, pauses: &mut [Pause]) {
+    let member = &admin.member;
+    let Some((term, end)) = member.telemetry().history().resumption(member.moment()) else {
+        return;
+    };
+
+    if member.is_leader()
+        && member.status().term == term
+        && let Some(pause) = pauses.iter_mut().find(|pause| pause.term == Some(term))
+    {
+        pause.correct_end(end);
+    }
+}
+
+/// Returns the value of the record, and drops the oldest pauses that do not fit into it.
+fn encode(pauses: &mut Vec<Pause>) -> Vec<u8> {
+    pauses.sort_by_key(|pause| pause.end_unix_ms);
+    pauses.drain(..pauses.len().saturating_sub(PAUSES_MAX));
+
+    loop {
+        let value = serde_json::json!(pauses).to_string();
+        if value.len() <= RECORD_BYTES_MAX {
+            return value.into_bytes();
+        }
+        pauses.remove(0);
+    }
+}
+
+/// Returns a number that changes with the record.
+pub(crate) fn record_version(admin: &Admin) -> u64 {
+    let record = admin.member.settings().record(RECORD);
+    record.map_or(0, |(version, _)| version)
+}
+
+/// Returns the version of the record, and its pauses, oldest first.
+pub(crate) fn recorded(admin: &Admin) -> (u64, Vec<Pause>) {
+    let (version, value) = admin.member.settings().record(RECORD).unwrap_or_default();
+    let mut pauses: Vec<Pause> = serde_json::from_slice(&value).unwrap_or_default();
+
+    // A backup has the record of the original cluster, without the disaster that followed.
+    let console = admin.member.console();
+    let mut events = console.events(u64::MAX);
+    let restore = events.find(|event| event.operation == AuditOperation::ClusterRestored.as_str());
+    let restored_ms = restore.map_or(0, |event| event.unix_ms);
+    if restored_ms <= admin.member.time().now.unix_ms() {
+        pauses.retain(|pause| pause.end_unix_ms >= restored_ms.unsigned_abs());
+    }
+    (version, pauses)
 }
 
 /// Returns the last 14 days; `None` if no reachable member has seen the cluster work yet.
 pub async fn report(admin: &Admin) -> Option<Availability> {
-    let (records, has_majority) = records(admin).await;
+    let testimony = query_voters(admin).await;
+    let pauses = all_pauses(admin, &testimony);
+    merge_availability(&testimony, pauses, &host_names(admin))
+}
 
+/// Returns the pauses of the cluster, oldest first. The last one may be ongoing.
+pub(crate) async fn pauses(admin: &Admin) -> Vec<Pause> {
+    all_pauses(admin, &query_voters(admin).await)
+}
+
+/// Returns the recorded pauses, and those that will be.
+fn all_pauses(admin: &Admin, testimony: &Testimony) -> Vec<Pause> {
+    let (_, mut pauses) = recorded(admin);
+
+    // Without a majority, this member may be unable to apply a record that it has seen before.
+    if !testimony.has_majority() {
+        let member = &admin.member;
+        let mut own = member
+            .telemetry()
+            .history()
+            .availability(member.moment())
+            .pauses;
+        own.retain(|pause| !pauses.iter().any(|known| known.id() == pause.id()));
+        pauses.extend(own);
+    }
+
+    let Findings {
+        finished, pending, ..
+    } = find_outages(testimony, &pauses);
+    pauses.extend(worth_keeping(admin, [finished, pending].concat()));
+    pauses.sort_by_key(|pause| (pause.outage.is_ongoing, pause.end_unix_ms));
+    pauses
+}
+
+fn host_names(admin: &Admin) -> Vec<String> {
     let members = admin.queries.members().into_iter();
     let mut names: Vec<String> = members.map(|member| member.name).collect();
     names.retain(|name| !name.is_empty());
     names.dedup();
-
-    let mut availability = merge_availability(&records, &names, admin.member.time().now)?;
-    for outage in &mut availability.outages {
-        outage.is_unconfirmed = outage.is_ongoing && !has_majority;
-    }
-    Some(availability)
+    names
 }
 
-/// Returns the recorded pauses of the cluster, oldest first.
-pub(crate) async fn pauses(admin: &Admin) -> Vec<Pause> {
-    let (records, has_majority) = records(admin).await;
+async fn query_voters(admin: &Admin) -> Testimony {
+    let mut voters = admin.member.members();
+    voters.retain(|member| !member.is_learner);
 
-    let mut pauses = merge_pauses(&records);
-    for pause in &mut pauses {
-        pause.outage.is_unconfirmed = pause.outage.is_ongoing && !has_majority;
+    let now = admin.member.time().now;
+    let query = |id: MemberId| {
+        let is_voter = voters.iter().any(|voter| voter.id == id.0);
+        is_voter.then_some(queries::Availability)
+    };
+    let reports = admin.queries.query_each(query).await;
+
+    let records = reports
+        .into_iter()
+        .filter_map(|report| match report.response {
+            MemberResponse::Report(record) => Some((report.member_name, record)),
+            MemberResponse::Missing(_) => None,
+        });
+    Testimony {
+        records: records.collect(),
+        voters: voters.len(),
+        now,
     }
-    pauses
-}
-
-/// Returns the records, and whether a majority of the voters has sent one.
-async fn records(admin: &Admin) -> (Vec<AvailabilityRecord>, bool) {
-    let reports = admin.queries.query_all(queries::Availability).await;
-
-    let has_responded = |id: u64| {
-        reports.iter().any(|report| {
-            report.member_id == MemberId(id) && matches!(report.response, MemberResponse::Report(_))
-        })
-    };
-    let members = admin.member.members();
-    let voters = || members.iter().filter(|member| !member.is_learner);
-    let responded = voters().filter(|voter| has_responded(voter.id)).count();
-    let has_majority = responded > voters().count() / 2;
-
-    let record = |report: MemberReport<AvailabilityRecord>| match report.response {
-        MemberResponse::Report(record) => Some(record),
-        MemberResponse::Missing(_) => None,
-    };
-    (
-        reports.into_iter().filter_map(record).collect(),
-        has_majority,
-    )
 }

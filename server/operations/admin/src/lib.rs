@@ -14,6 +14,7 @@ mod context;
 pub mod declared_users;
 pub mod events;
 pub mod health;
+mod history_exchange;
 pub mod lockout;
 pub mod members;
 pub mod notifications;

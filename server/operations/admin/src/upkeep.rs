@@ -6,7 +6,7 @@ use tokio::time::sleep;
 
 use crate::context::Admin;
 use crate::health::forced_recovery;
-use crate::{applications, availability};
+use crate::{applications, availability, history_exchange};
 
 const RECOVERY_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -21,7 +21,8 @@ pub async fn run(admin: Admin) {
 
     tokio::join!(
         applications::expire_dismissals(&admin),
-        availability::exchange(&admin),
+        availability::record_outages(&admin),
+        history_exchange::run(&admin),
         finish_recoveries
     );
 }

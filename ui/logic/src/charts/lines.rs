@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kvorum_admin_api::{
-    HistoryPoint, HistoryResponse, Latency, LatencyQuantiles, MemberReport, RequestRates,
+    HistoryPoint, HistoryResponse, Latency, LatencyQuantiles, MemberReport, Rate, RequestRates,
     STATUS_CODE_NAMES,
 };
 
@@ -41,20 +41,6 @@ impl Line {
     /// Returns the values, oldest first, without the gaps.
     pub fn values(&self) -> impl Iterator<Item = f64> {
         self.points.iter().filter_map(|(_, value)| *value)
-    }
-
-    /// Returns the mean over the time that the line covers. A value stands for the time since the previous one.
-    pub fn mean(&self) -> Option<f64> {
-        let (mut sum, mut total_ms) = (0.0, 0);
-        for pair in self.points.windows(2) {
-            if let [(start_ms, Some(_)), (end_ms, Some(value))] = *pair {
-                let duration_ms = end_ms.saturating_sub(start_ms);
-                sum += value * duration_ms as f64;
-                total_ms += duration_ms;
-            }
-        }
-
-        (total_ms > 0).then(|| sum / total_ms as f64)
     }
 
     fn exceeds(&self, threshold: f64) -> bool {
@@ -131,8 +117,29 @@ impl<'a> Members<'a> {
             .collect()
     }
 
-    /// Returns one line with the sum of the members' values.
-    pub fn sum(self, name: &str, tone: &'static str, value: Value<'_>) -> Line {
+    /// Returns the members' total rate over the covered part of the range; `None` if nothing was recorded.
+    pub fn rate(self, per_s: Value<'_>) -> Option<f64> {
+        Rate::of(self.reports().flatten(), self.step_s(), per_s).per_s()
+    }
+
+    /// Returns the part of the range in which any of the members has recorded points, in seconds.
+    pub fn covered_s(self) -> f64 {
+        Rate::of(self.reports().flatten(), self.step_s(), &|_| Some(0.0)).covered_s
+    }
+
+    /// Returns one line with the members' total rate.
+    pub fn sum(self, name: &str, tone: &'static str, per_s: Value<'_>) -> Line {
+        let rates = Rate::by_interval(self.complete_points(), self.step_s(), per_s).into_iter();
+        let points = rates.map(|(unix_s, rate)| (unix_s, rate.per_s()));
+        Line {
+            name: name.to_owned(),
+            tone,
+            points: with_gaps(self.history, points),
+        }
+    }
+
+    /// Returns one line with the sum of a gauge, such as the number of watchers.
+    pub fn total(self, name: &str, tone: &'static str, value: Value<'_>) -> Line {
         self.combine(name, tone, value, |sum, value| sum + value)
     }
 
@@ -246,6 +253,18 @@ impl<'a> Members<'a> {
         self.history.members.iter().find(is_leader).map(member_name)
     }
 
+    /// Returns the members' points, without the latest ones until every online member has reported them.
+    fn complete_points(self) -> impl Iterator<Item = &'a HistoryPoint> {
+        let latest = self
+            .reports()
+            .filter_map(|points| Some(points.last()?.unix_s))
+            .filter(|unix_s| !is_offline(self.history, *unix_s));
+        let complete_unix_s = latest.min().unwrap_or(u64::MAX);
+
+        let points = self.reports().flatten();
+        points.filter(move |point| point.unix_s <= complete_unix_s)
+    }
+
     fn combine(
         self,
         name: &str,
@@ -253,16 +272,9 @@ impl<'a> Members<'a> {
         value: Value<'_>,
         add: fn(f64, f64) -> f64,
     ) -> Line {
-        // Omit the latest points until every online member has reported them.
-        let latest = self
-            .reports()
-            .filter_map(|points| Some(points.last()?.unix_s))
-            .filter(|unix_s| !is_offline(self.history, *unix_s));
-        let complete_unix_s = latest.min().unwrap_or(u64::MAX);
-
         let mut sums: BTreeMap<u64, f64> = BTreeMap::new();
-        for point in self.reports().flatten() {
-            if let Some(value) = value(point).filter(|_| point.unix_s <= complete_unix_s) {
+        for point in self.complete_points() {
+            if let Some(value) = value(point) {
                 let sum = sums.entry(point.unix_s).or_insert(0.0);
                 *sum = add(*sum, value);
             }
@@ -477,19 +489,23 @@ mod tests {
     }
 
     #[test]
-    fn mean_weighs_values_by_their_duration() {
-        let points = [
-            (0, Some(9.0)),
-            (9000, Some(1.0)),
-            (10_000, Some(11.0)),
-            (20_000, None),
-        ];
-        let line = Line {
-            points: points.to_vec(),
-            ..Line::default()
+    fn rates_count_a_client_that_moves_once() {
+        let serving = |name, gets_per_s, missing_share| MemberReport {
+            response: MemberResponse::Report(vec![HistoryPoint {
+                unix_s: 100,
+                gets_per_s,
+                missing_share,
+                ..HistoryPoint::default()
+            }]),
+            ..member(name, &[])
         };
-        assert_eq!(line.mean(), Some(2.0));
-        assert_eq!(Line::default().mean(), None);
+        let history = history(vec![serving("a", 100.0, 0.5), serving("b", 50.0, 0.0)]);
+        let members = Members::new(&history, None);
+        let gets = |point: &HistoryPoint| Some(point.gets_per_s);
+
+        assert_eq!(members.sum("", "", &gets).points, [(100_000, Some(100.0))]);
+        assert_eq!(members.rate(&gets), Some(100.0));
+        assert_eq!(Members::new(&history, Some("a")).covered_s(), 1.0);
     }
 
     #[test]

@@ -61,32 +61,50 @@ pub(crate) fn HistoryCharts(
 #[component]
 fn UnreachableMembers() -> impl IntoView {
     let history: HistoryContext = expect_context();
-    let unreachable =
-        Memo::new(move |_| {
-            let mut named = Vec::new();
-            if let Some(latest) = history.latest.get() {
-                for member in &latest.response.members {
-                    let mut unreachable = latest.response.unreachable.iter();
-                    let found =
-                        unreachable.find(|unreachable| unreachable.member_id == member.member_id);
-                    named.extend(found.map(|found| {
-                        (member_name(member), found.reason.clone(), found.last_unix_s)
-                    }));
-                }
+    let unreachable = Memo::new(move |_| {
+        let mut named = Vec::new();
+        if let Some(latest) = history.latest.get() {
+            for member in &latest.response.members {
+                let mut unreachable = latest.response.unreachable.iter();
+                let found =
+                    unreachable.find(|unreachable| unreachable.member_id == member.member_id);
+                named.extend(found.map(|found| {
+                    let last_unix_s = found.last_unix_s.filter(|_| !found.is_relayed);
+                    (
+                        member_name(member),
+                        found.reason.clone(),
+                        last_unix_s,
+                        found.is_relayed,
+                    )
+                }));
             }
+        }
 
-            named
-        });
+        named
+    });
 
-    let notice = move |(name, reason, last_unix_s): (String, String, Option<u64>)| {
+    let notice = move |(name, reason, last_unix_s, is_relayed): (
+        String,
+        String,
+        Option<u64>,
+        bool,
+    )| {
         let since = last_unix_s.map(|unix_s| view! { " since "<Timestamp unix_ms=unix_s * 1000/> });
         let zoom = last_unix_s.map(|unix_s| {
             let range = (unix_s.saturating_sub(LAST_MINUTE_S.0), unix_s + LAST_MINUTE_S.1);
             view! { <button on:click=move |_| history.zoom.run(Some(range))>"Zoom to last minute"</button> }
         });
+        let (lead, reason) = if is_relayed {
+            (
+                "No response from ",
+                format!("{reason}. It is running, and its data arrives through another member"),
+            )
+        } else {
+            ("No data from ", reason)
+        };
         view! {
             <p class="inline-notice" role="status">
-                <span>"No data from "<b>{name}</b>{since}": "{reason}"."</span>
+                <span>{lead}<b>{name}</b>{since}": "{reason}"."</span>
                 {zoom}
             </p>
         }

@@ -106,9 +106,10 @@ pub(super) fn WatchList() -> impl IntoView {
 fn Tiles(cluster: Memo<ClusterWatches>) -> impl IntoView {
     let history: HistoryContext = expect_context();
     let watchers =
-        history.line(|members| members.sum("", "", &|point| Some(point.watchers.into())));
+        history.line(|members| members.total("", "", &|point| Some(point.watchers.into())));
     let events =
         history.line(|members| members.sum("", "", &|point| Some(point.watch_events_per_s)));
+    let average = history.select(|members| members.rate(&|point| Some(point.watch_events_per_s)));
     let recorded = move |line: Signal<Line>| {
         move || line.with(|line| sparkline(&line.points, history.time.get()))
     };
@@ -125,7 +126,7 @@ fn Tiles(cluster: Memo<ClusterWatches>) -> impl IntoView {
     let delivered = Signal::derive(move || {
         let peak = events.with(|events| events.values().fold(0.0, f64::max));
         Stat::measured(
-            events.with(Line::mean),
+            average.get(),
             Unit::Rate,
             "",
             format!("average · peak {}", format::rate(peak)),

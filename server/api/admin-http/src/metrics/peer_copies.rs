@@ -54,6 +54,7 @@ pub(super) fn merge(response: &mut HistoryResponse, mut copies: Vec<PeerHistory>
             response.unreachable.push(UnreachableMember {
                 member_id: member.member_id,
                 reason: reason.clone(),
+                is_relayed: own.clone().any(|copy| copy.is_current),
                 last_unix_s: own.map(|copy| copy.last_unix_s).max(),
             });
         }
@@ -85,12 +86,14 @@ fn is_copy_of(copy: &PeerHistory, member: &MemberReport<Vec<HistoryPoint>>) -> b
     member.member_id == MemberId(copy.id)
 }
 
-/// Returns the finest point for each time, preferring `known`.
+/// Returns the finest and most complete point for each time, preferring `known`.
 fn finest(known: Vec<HistoryPoint>, copied: Vec<HistoryPoint>) -> Vec<HistoryPoint> {
+    let coarseness = |point: &HistoryPoint| (point.resolution_s, point.missing_share);
+
     let mut points: BTreeMap<u64, HistoryPoint> = BTreeMap::new();
     for point in known.into_iter().chain(copied) {
         let other = points.get(&point.unix_s);
-        if other.is_none_or(|other| other.resolution_s > point.resolution_s) {
+        if other.is_none_or(|other| coarseness(other) > coarseness(&point)) {
             points.insert(point.unix_s, point);
         }
     }

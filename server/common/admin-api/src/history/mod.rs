@@ -2,10 +2,12 @@
 
 pub mod events;
 mod latency;
+mod rate;
 mod series;
 mod traffic;
 
 pub use latency::Latency;
+pub use rate::Rate;
 pub use series::Series;
 pub use traffic::{TrafficEntry, TrafficRates, TrafficReport};
 
@@ -40,6 +42,9 @@ pub struct UnreachableMember {
     pub reason: String,
     /// Time of the last point that any other member received from it, in Unix seconds.
     pub last_unix_s: Option<u64>,
+    /// True if it is running, and its points arrive through another member.
+    #[serde(default)]
+    pub is_relayed: bool,
 }
 
 /// Metrics of one member for one interval. Values that are zero, empty or were not requested are omitted from JSON.
@@ -51,6 +56,10 @@ pub struct HistoryPoint {
     /// Seconds that the values were averaged over. Exceeds the step where only coarser points are retained.
     #[serde(default, skip_serializing_if = "is_default")]
     pub resolution_s: u32,
+    /// Part of the interval that was not recorded, from 0 to 1, as when the member was not running. The rates are averages
+    /// over the rest.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub missing_share: f64,
     /// True if the member was the leader at the end of the interval.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_leader: bool,
@@ -127,6 +136,14 @@ pub struct HistoryPoint {
     /// Round-trip times to the connected peers, slowest first.
     #[serde(default, skip_serializing_if = "is_default")]
     pub round_trips: Vec<RoundTrip>,
+}
+
+impl HistoryPoint {
+    /// Returns the recorded time in an interval of `step_s` seconds.
+    #[must_use]
+    pub fn covered_s(&self, step_s: u64) -> f64 {
+        (1.0 - self.missing_share) * step_s as f64
+    }
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

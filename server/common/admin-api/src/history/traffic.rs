@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Rate;
 use crate::{ByteString, ClientOrigin};
 
 /// Response of `GetTraffic`: the busiest clients and prefixes of the cluster, most bytes first.
@@ -18,6 +19,12 @@ pub struct TrafficReport {
     pub prefixes: Vec<TrafficEntry>,
     /// Names of the members that did not respond. Their traffic is missing.
     pub unreachable_members: Vec<String>,
+    /// Names of the members that were started after the covered time had begun. Their earlier traffic is missing.
+    #[serde(default)]
+    pub restarted_members: Vec<String>,
+    /// Part of the requested span that any member has statistics for, in seconds. All rates are averages over it.
+    #[serde(default)]
+    pub covered_s: f64,
 }
 
 /// Traffic of one client or prefix.
@@ -32,7 +39,7 @@ pub struct TrafficEntry {
     pub method: String,
     /// Size of the largest call, request plus response, in bytes.
     pub largest_bytes: u64,
-    /// Averages over the requested span.
+    /// Averages over the covered time.
     pub rates: TrafficRates,
 }
 
@@ -57,6 +64,20 @@ impl TrafficRates {
         self.received_bytes_per_s + self.sent_bytes_per_s
     }
 
+    /// Converts averages over `own_s` seconds into their share of the averages over `covered_s` seconds.
+    fn spread(&mut self, own_s: f64, covered_s: f64) {
+        let whole = Rate::from_average(0.0, covered_s);
+        for per_s in [
+            &mut self.requests_per_s,
+            &mut self.errors_per_s,
+            &mut self.received_bytes_per_s,
+            &mut self.sent_bytes_per_s,
+        ] {
+            let rate = Rate::from_average(*per_s, own_s).alongside(whole);
+            *per_s = rate.per_s().unwrap_or(0.0);
+        }
+    }
+
     fn add(&mut self, other: &Self) {
         self.requests_per_s += other.requests_per_s;
         self.errors_per_s += other.errors_per_s;
@@ -74,8 +95,20 @@ impl TrafficReport {
     /// Adds up the reports of several threads or members, and keeps the busiest entries.
     #[must_use]
     pub fn sum(reports: impl IntoIterator<Item = Self>) -> Self {
-        let mut sum = Self::default();
-        for report in reports {
+        let reports = Vec::from_iter(reports);
+        let times = reports.iter().map(|report| report.covered_s);
+        let mut sum = Self {
+            covered_s: times.fold(0.0, f64::max),
+            ..Self::default()
+        };
+
+        for mut report in reports {
+            let entries = report.clients.iter_mut().chain(&mut report.prefixes);
+            let rates = entries.map(|entry| &mut entry.rates);
+            for rates in rates.chain([&mut report.total]) {
+                rates.spread(report.covered_s, sum.covered_s);
+            }
+
             sum.total.add(&report.total);
             sum.clients.extend(report.clients);
             sum.prefixes.extend(report.prefixes);
@@ -117,4 +150,37 @@ fn busiest<K: Ord>(
     entries.truncate(2 * TrafficReport::LISTED);
     entries.sort_by(by_bytes);
     entries
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restarted_member_counts_for_the_time_that_it_covers() {
+        let report = |prefix: &str, requests_per_s, covered_s| {
+            let rates = TrafficRates {
+                requests_per_s,
+                sent_bytes_per_s: requests_per_s,
+                ..TrafficRates::default()
+            };
+            let entry = TrafficEntry {
+                prefix: Some(ByteString::new(prefix.as_bytes())),
+                rates,
+                ..TrafficEntry::default()
+            };
+            TrafficReport {
+                total: rates,
+                prefixes: vec![entry],
+                covered_s,
+                ..TrafficReport::default()
+            }
+        };
+
+        let sum = TrafficReport::sum([report("a/", 10.0, 600.0), report("b/", 60.0, 10.0)]);
+
+        let rates = sum.prefixes.iter().map(|entry| entry.rates.requests_per_s);
+        assert_eq!(Vec::from_iter(rates), [10.0, 1.0]);
+        assert_eq!((sum.total.requests_per_s, sum.covered_s), (11.0, 600.0));
+    }
 }

@@ -1,7 +1,7 @@
 //! Connects a member to its telemetry.
 
 use kvorum_telemetry::Telemetry;
-use kvorum_telemetry::history::availability::AvailabilityRecord;
+use kvorum_telemetry::history::availability::Moment;
 use kvorum_telemetry::metrics::{MetricsSnapshot, WatchCounts};
 use prometheus::proto::MetricFamily;
 
@@ -14,11 +14,10 @@ impl MemberHandle {
         &self.shared.telemetry
     }
 
-    /// Returns the outages and the downtime of hosts, as this member has seen them.
+    /// Returns a reading of both clocks of this member, for the record of outages.
     #[must_use]
-    pub fn availability_record(&self) -> AvailabilityRecord {
-        let history = self.shared.telemetry.history();
-        history.availability(self.shared.moment())
+    pub fn moment(&self) -> Moment {
+        self.shared.moment()
     }
 
     /// Returns the registry for the metrics of other crates; `gather` returns them with the member's own.

@@ -378,7 +378,6 @@ impl ReplicaThread {
             let view = self.shared.replicated.view();
             self.shared.telemetry.history().record_election(
                 election,
-                self.shared.identity.member_id,
                 &view.members,
                 self.shared.moment(),
             );

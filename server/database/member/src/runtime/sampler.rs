@@ -56,7 +56,6 @@ fn cluster_view(shared: &MemberState) -> ClusterView {
 
     let published = &shared.published;
     let leader = published.leader.load(Ordering::SeqCst);
-    let timeout_ms = published.election_timeout_ms.load(Ordering::Relaxed);
     let hosts: Vec<HostView> = hosts.collect();
 
     let voters = hosts.iter().filter(|host| host.is_voter).count();
@@ -74,7 +73,6 @@ fn cluster_view(shared: &MemberState) -> ClusterView {
         term: published.term.load(Ordering::SeqCst),
         has_leader: leader != 0,
         is_leader: leader == own,
-        election_timeout: Duration::from_millis(timeout_ms),
         hosts,
         writes: WriteCounts {
             started: shared.writes.started.load(Ordering::Relaxed),

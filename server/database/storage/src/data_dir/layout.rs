@@ -17,6 +17,8 @@ pub const REPLACED: &str = "replaced";
 pub(super) const CORRUPT: &str = "corrupt";
 /// The console's charts, leader changes and outages. The second name is used while the first has an unknown format.
 pub const METRICS_HISTORY: [&str; 2] = ["metrics-history", "metrics-history-2"];
+/// Start of the names of the files with the charts of other members. A number follows.
+pub const PEER_HISTORY: &str = "peer-history-";
 /// End of the name that a file of an unknown format gets, if its own name is needed. It belongs to the host.
 pub const KEPT_SUFFIX: &str = ".kept";
 /// Directory with the account and the certificate from an ACME CA.
@@ -74,6 +76,7 @@ fn is_early_entry(name: &str) -> bool {
         || EARLY_ENTRIES.contains(&name)
         || PEER_ADDRESSES.contains(&name)
         || METRICS_HISTORY.contains(&name.strip_suffix(".new").unwrap_or(name))
+        || name.starts_with(PEER_HISTORY)
         || Marker::ALL
             .iter()
             .any(|marker| marker.temporary_name() == name)

@@ -1,7 +1,7 @@
 //! Aggregates per-second samples into the metrics of an interval.
 
 use kvorum_admin_api::{
-    CommitStages, ErrorRate, HistoryPoint, Latency, LatencyQuantiles, NetworkRates, Pressure,
+    CommitStages, ErrorRate, HistoryPoint, Latency, LatencyQuantiles, NetworkRates, Pressure, Rate,
     RequestRates, RoundTrip, STATUS_CODE_NAMES,
 };
 
@@ -83,9 +83,18 @@ impl IntervalTotals {
         }
     }
 
-    pub(super) fn finish(self, unix_s: u64, gauges: &Gauges) -> HistoryPoint {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.seconds == 0
+    }
+
+    /// Returns the point for the interval of `step_s` seconds that ends at `unix_s`.
+    pub(super) fn finish(self, unix_s: u64, step_s: u64, gauges: &Gauges) -> HistoryPoint {
         let sum = self.sum;
-        let per_second = |total: u64| total as f64 / self.seconds.max(1) as f64;
+        let covered_s = self.seconds as f64;
+        let per_second = |total: u64| {
+            let count = total as f64;
+            Rate { count, covered_s }.per_s().unwrap_or(0.0)
+        };
         let percent = |us: u64| (per_second(us) / 1e4).min(100.0);
         let commit = sum.commit.quantiles();
         let sync = sum.sync.quantiles();
@@ -96,6 +105,7 @@ impl IntervalTotals {
         HistoryPoint {
             unix_s,
             resolution_s: u32::try_from(self.seconds).unwrap_or(u32::MAX),
+            missing_share: missing_share(covered_s, step_s),
             is_leader: gauges.is_leader,
             puts_per_s: per_second(sum.puts),
             gets_per_s: per_second(sum.gets),
@@ -173,18 +183,24 @@ fn slowest<'a>(round_trips: impl Iterator<Item = &'a RoundTrip>) -> Vec<RoundTri
     all
 }
 
-/// Returns the mean of each column. There must be at least one row.
-fn means<const N: usize>(rows: impl Iterator<Item = [f64; N]>) -> [f64; N] {
-    let mut sums = [0.0; N];
-    let mut count = 0.0;
-    for row in rows {
-        count += 1.0;
-        for (sum, value) in sums.iter_mut().zip(row) {
-            *sum += value;
+/// Returns the average of each of the `rates` over the time that points of `unit_s` seconds cover.
+fn means<const N: usize>(
+    points: &[HistoryPoint],
+    unit_s: u64,
+    rates: impl Fn(&HistoryPoint) -> [f64; N],
+) -> [f64; N] {
+    let mut totals = [Rate::default(); N];
+    for point in points {
+        for (total, per_s) in totals.iter_mut().zip(rates(point)) {
+            *total = total.followed_by(Rate::from_average(per_s, point.covered_s(unit_s)));
         }
     }
 
-    sums.map(|sum| round(sum / count))
+    totals.map(|total| round(total.per_s().unwrap_or(0.0)))
+}
+
+fn missing_share(covered_s: f64, step_s: u64) -> f64 {
+    (1.0 - covered_s / step_s as f64).max(0.0)
 }
 
 fn error_rates(point: &HistoryPoint) -> [f64; STATUS_CODE_NAMES.len()] {
@@ -223,7 +239,8 @@ pub(super) fn merge(points: &[HistoryPoint], unit_s: u64, step_s: u64) -> Histor
     };
 
     let mean = |field: fn(&HistoryPoint) -> f64| {
-        round(points.iter().map(field).sum::<f64>() / points.len() as f64)
+        let [mean] = means(points, unit_s, |point| [field(point)]);
+        mean
     };
     let latency = |latency: Latency| {
         let quantiles = latency.over(points, unit_s)?;
@@ -241,20 +258,22 @@ pub(super) fn merge(points: &[HistoryPoint], unit_s: u64, step_s: u64) -> Histor
         sum_counts(points.iter().map(|point| &point.sync_counts))
     };
 
-    let requests = points.iter().map(|point| point.requests.to_array());
-    let network = points.iter().map(|point| point.network.to_array());
+    let requests = means(points, unit_s, |point| point.requests.to_array());
+    let network = means(points, unit_s, |point| point.network.to_array());
+    let covered_s = points.iter().map(|point| point.covered_s(unit_s)).sum();
     let resolutions = points.iter().map(|point| point.resolution_s);
 
     HistoryPoint {
         unix_s: last.unix_s.next_multiple_of(step_s),
         resolution_s: resolutions.fold(u32::try_from(step_s).unwrap_or(u32::MAX), u32::max),
-        requests: RequestRates::from_array(means(requests)),
+        missing_share: round(missing_share(covered_s, step_s)),
+        requests: RequestRates::from_array(requests),
         errors_per_s: mean(|point| point.errors_per_s),
-        errors: most_frequent(means(points.iter().map(error_rates))),
+        errors: most_frequent(means(points, unit_s, error_rates)),
         read: latency(Latency::Read),
         cpu_percent: mean(|point| point.cpu_percent),
         pressure: Pressure::mean(points),
-        network: NetworkRates::from_array(means(network)),
+        network: NetworkRates::from_array(network),
         round_trips: slowest(points.iter().flat_map(|point| &point.round_trips)),
         puts_per_s: mean(|point| point.puts_per_s),
         gets_per_s: mean(|point| point.gets_per_s),

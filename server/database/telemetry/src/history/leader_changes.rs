@@ -9,7 +9,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::ElectionCause;
 use kvorum_types::Timestamp;
 
-use crate::history::availability::{Election, Pause};
+use crate::history::availability::Pause;
 use crate::history::election_slot::RecordedElection;
 use crate::member_names;
 
@@ -45,18 +45,19 @@ pub(super) fn to_record(election: LeaderElection) -> RecordedElection {
     }
 }
 
-/// Returns what the report of an election tells the member `own` about the time before it.
-pub(super) fn to_observation(election: &LeaderElection, own: MemberId) -> Election {
-    let report = &election.report;
-    Election {
-        term: election.term.0,
-        age: Duration::from_millis(report.age_ms),
-        leaderless: (report.previous != 0).then(|| Duration::from_millis(report.leaderless_ms)),
-        has_cause: !matches!(
-            report.cause(),
-            ElectionCause::Unspecified | ElectionCause::Started
-        ),
-        succeeds_self: report.previous == own.0,
+/// Returns the record of an election that only another member has seen.
+pub(super) fn from_peer(change: LeaderChange) -> RecordedElection {
+    // The IDs only serve to look up names, which are known here. A previous ID of 0 means that there was no leader.
+    const UNKNOWN_ID: u64 = u64::MAX;
+    let previous_id = change.leaderless_ms.map_or(0, |_| UNKNOWN_ID);
+
+    RecordedElection {
+        term: change.term,
+        unix_ms: change.unix_ms,
+        leader: (UNKNOWN_ID, change.leader),
+        previous: (previous_id, change.previous),
+        leaderless_ms: u32::try_from(change.leaderless_ms.unwrap_or(0)).unwrap_or(u32::MAX),
+        cause: change.cause,
     }
 }
 
@@ -86,16 +87,20 @@ pub(super) fn with_current_names(
 }
 
 /// Explains a leader change for the log, with the pause that this member has seen before it.
-pub(super) fn explain_locally(mut change: LeaderChange, pause: Option<&Pause>) -> String {
-    match pause {
-        // Only the other members know whether they were stopped too.
-        Some(pause) if pause.was_stopped => {
-            let succession = explain::describe_succession(&change);
-            return format!("{succession}: first election since this member's restart.");
-        }
-        Some(pause) => pause.explain(&mut change),
-        None => {}
+pub(super) fn explain_locally(
+    mut change: LeaderChange,
+    is_restarting: bool,
+    pause: Option<&Pause>,
+) -> String {
+    // Only the other members know whether they were stopped too.
+    if is_restarting {
+        let succession = explain::describe_succession(&change);
+        return format!("{succession}: first election since this member's restart.");
     }
 
+    // A member that was cut off has seen a pause that the cluster did not have, so the leader's report comes first.
+    if let Some(pause) = pause.filter(|_| change.cause == LeaderChangeCause::Unknown) {
+        pause.explain(&mut change);
+    }
     explain::explain_leader_change(&change)
 }

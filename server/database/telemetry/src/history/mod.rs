@@ -1,5 +1,5 @@
 //! Metrics history for the console: one point per second for ten minutes, per ten seconds for six hours, and per minute
-//! for two weeks, plus the recent leader changes, the [`availability`] journal and copies of the peers' recent points.
+//! for two weeks, plus the recent leader changes, the [`availability`] journal and copies of the peers' points.
 //!
 //! The history is kept in memory and in a fixed-size file, so a restart leaves only a gap for the downtime. Errors in
 //! that file never prevent the member from starting.
@@ -7,10 +7,12 @@
 //! Start reading at [`History`]. A [`Sampler`] adds a point every second, and a [`HistoryWriter`] saves them.
 
 pub mod availability;
+mod copy_files;
 mod election_slot;
 mod file;
 mod interval;
 mod leader_changes;
+mod member_copy;
 mod peer_copies;
 mod point_slot;
 mod process_usage;
@@ -23,7 +25,9 @@ mod tiers;
 mod writer;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use kvorum_admin_api::availability::HostAvailability;
 use kvorum_admin_api::{ClusterActivity, HistoryPoint, LeaderChange};
 use kvorum_core::MemberId;
 use kvorum_core::replica::LeaderElection;
@@ -32,12 +36,15 @@ use kvorum_storage::{Disk, SlotData};
 use kvorum_types::Timestamp;
 use parking_lot::Mutex;
 
-use availability::{AvailabilityRecord, ClusterView, Moment, PreviousRun, Tracker};
+use availability::{
+    AvailabilityRecord, ClusterView, Moment, Pause, PreviousRun, Testimony, Tracker, find_outages,
+};
 use leader_changes::with_current_names;
 use peer_copies::PeerSelection;
 use recorder::Recorder;
 
 pub use interval::Gauges;
+pub use member_copy::StoredPoints;
 pub use peer_copies::PeerHistory;
 pub use point_slot::FORMAT_VERSION;
 pub use process_usage::resident_bytes;
@@ -45,7 +52,7 @@ pub use requests::{RequestCounters, RequestType};
 pub use sampler::{PeerTraffic, Sampler};
 pub use writer::HistoryWriter;
 
-/// Recorded metrics and leader changes of a member, and copies of its peers' recent points.
+/// Recorded metrics and leader changes of a member, and copies of its peers' points.
 #[derive(Debug)]
 pub struct History {
     recorder: Mutex<Recorder>,
@@ -53,6 +60,7 @@ pub struct History {
     availability: Mutex<Tracker>,
     /// Client requests of each I/O thread since the last sample.
     requests: Mutex<Vec<Arc<RequestCounters>>>,
+    saves_copies: AtomicBool,
 }
 
 impl History {
@@ -63,7 +71,6 @@ impl History {
     pub fn open(disk: &Arc<dyn Disk>, last_log_write: Option<Timestamp>) -> (Self, HistoryWriter) {
         let (recorder, file) = Recorder::open(disk);
         let previous = PreviousRun {
-            term: recorder.elections().last().map_or(0, |last| last.term),
             last_sample: Timestamp::from_unsigned_s(recorder.last_unix_s()),
             last_log_write,
         };
@@ -72,8 +79,9 @@ impl History {
             availability: Mutex::new(Tracker::open(recorder.journal(), previous)),
             recorder: Mutex::new(recorder),
             requests: Mutex::default(),
+            saves_copies: AtomicBool::new(false),
         };
-        (history, HistoryWriter::new(file))
+        (history, HistoryWriter::new(Arc::clone(disk), file))
     }
 
     /// Creates the request counters of one I/O thread. They are sampled for as long as the member lives.
@@ -84,25 +92,38 @@ impl History {
         counters
     }
 
-    /// Records and logs an election, unless it is already known. `own` is the ID of this member.
-    pub fn record_election(
-        &self,
-        election: LeaderElection,
-        own: MemberId,
-        members: &[pb::Member],
-        now: Moment,
-    ) {
-        // The journal comes first, because a start distrusts one that is older than the last election.
-        let observed = leader_changes::to_observation(&election, own);
-        let pause = self.track(|tracker| tracker.record_election(observed, now));
-
+    /// Records and logs an election, unless it is already known.
+    pub fn record_election(&self, election: LeaderElection, members: &[pb::Member], now: Moment) {
         let recorded = leader_changes::to_record(election);
-        let is_new = self.recorder.lock().push_election(&recorded);
-        if is_new {
-            let change = with_current_names(recorded, members);
-            let term = change.term;
-            let explanation = leader_changes::explain_locally(change, pause.as_ref());
-            tracing::info!(term, explanation, "leader changed");
+        if !self.recorder.lock().push_election(&recorded) {
+            return;
+        }
+
+        let is_restarting = self.availability.lock().is_restarting();
+        let own_view = Testimony {
+            records: vec![(String::new(), self.availability(now))],
+            voters: usize::MAX,
+            now: now.time,
+        };
+        let pause = find_outages(&own_view, &[]).pending.pop();
+
+        let change = with_current_names(recorded, members);
+        let term = change.term;
+        let explanation = leader_changes::explain_locally(change, is_restarting, pause.as_ref());
+        tracing::info!(term, explanation, "leader changed");
+    }
+
+    /// Keeps the leader changes that this member has missed, so that they outlast the members that have seen them.
+    pub fn adopt_leader_changes(&self, changes: Vec<LeaderChange>) {
+        // The leader reports the latest election itself, and this member then logs it.
+        let mut recorder = self.recorder.lock();
+        let latest_term = recorder.elections().last().map_or(0, |last| last.term);
+        let is_missed = |change: &LeaderChange| {
+            change.term < latest_term && latest_term - change.term < file::ELECTIONS as u64
+        };
+
+        for change in changes.into_iter().filter(is_missed) {
+            recorder.push_election(&leader_changes::from_peer(change));
         }
     }
 
@@ -116,24 +137,31 @@ impl History {
         self.track(|tracker| tracker.record_shutdown(now));
     }
 
-    /// Returns the outages and the downtime of hosts, as this member has seen them.
+    /// Returns when this member did not see the cluster work, and the downtime of hosts.
     #[must_use]
     pub fn availability(&self, now: Moment) -> AvailabilityRecord {
         self.availability.lock().record(now)
     }
 
-    /// Returns when this member last saw the cluster resume after more than an ordinary failover.
+    /// Returns the term in which this run first saw the cluster work, and when that was by the present clock; `None` unless
+    /// this member was restarted a few minutes ago.
     #[must_use]
-    pub fn last_resumption(&self) -> Option<Timestamp> {
-        self.availability.lock().last_resumption()
+    pub fn resumption(&self, now: Moment) -> Option<(u64, Timestamp)> {
+        self.availability.lock().resumption(now)
     }
 
-    /// Keeps outages that other members have recorded.
-    pub fn adopt_pauses(&self, pauses: Vec<availability::Pause>) {
-        self.track(|tracker| tracker.adopt(pauses));
+    /// Forgets this member's gaps until a time, because the outages in them are among the `recorded` ones.
+    pub fn settle_outages(&self, recorded: &[Pause], until: Timestamp, now: Moment) {
+        self.track(|tracker| tracker.settle(recorded, until, now));
     }
 
-    /// Returns a number that changes whenever this member has seen something that may be an outage.
+    /// Lets a new member take over what the others know about the hosts. No outage may be pending, because the member
+    /// then vouches for the time before it joined.
+    pub fn inherit_hosts(&self, hosts: &[HostAvailability]) {
+        self.track(|tracker| tracker.inherit(hosts));
+    }
+
+    /// Returns a number that changes whenever this member has seen something that may be an outage; 0 once that is settled.
     #[must_use]
     pub fn availability_version(&self) -> u64 {
         self.availability.lock().version()
@@ -181,6 +209,43 @@ impl History {
     /// Stores a point that a peer has sent.
     pub fn add_peer_point(&self, peer: MemberId, slot: &SlotData) {
         self.recorder.lock().peers.push(peer, slot);
+    }
+
+    /// Returns the points of a `peer`, or this member's own, since a time, for another member to import.
+    #[must_use]
+    pub fn export_points(&self, peer: Option<MemberId>, since_unix_s: u64) -> StoredPoints {
+        let recorder = self.recorder.lock();
+        let copies = recorder.peers.members();
+        let (name, mut rings) = match peer {
+            Some(peer) => recorder.peers.export(peer, since_unix_s),
+            None => (String::new(), recorder.own_points(since_unix_s)),
+        };
+        drop(recorder);
+
+        if peer.is_none() {
+            rings = member_copy::condense(rings);
+        }
+        StoredPoints {
+            name,
+            rings: member_copy::encode_rings(&rings),
+            copies,
+        }
+    }
+
+    /// Completes the copy of a `peer`, or this member's own points.
+    pub fn import_points(&self, peer: Option<MemberId>, points: &StoredPoints) {
+        let rings = member_copy::decode_rings(&points.rings);
+
+        let mut recorder = self.recorder.lock();
+        match peer {
+            Some(peer) => recorder.peers.complete(peer, &points.name, &rings),
+            None => recorder.complete(&rings),
+        }
+    }
+
+    /// Lets the writer save the copies of the peers' points. Their files require feature level 4.
+    pub fn save_copies(&self) {
+        self.saves_copies.store(true, Ordering::Relaxed);
     }
 
     /// Updates the name and the connection state of a peer. The minutes around a lost connection are preserved.

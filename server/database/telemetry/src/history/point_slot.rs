@@ -1,6 +1,8 @@
 //! Encoding of a history point in memory, on disk and between members. Little-endian, in the order of `encode`.
 //!
-//! The slot has one spare byte, and a larger one increases the memory and disk writes of every idle member.
+//! The slot is full, and a larger one increases the memory and disk writes of every idle member.
+
+use std::cmp::Reverse;
 
 use bytes::{Buf, BufMut};
 use kvorum_admin_api::{
@@ -20,6 +22,8 @@ pub(super) const ROUND_TRIPS: usize = 5;
 
 /// Latency bucket that is encoded as 0, which stands for "no samples". It ends at 288 ns.
 const FIRST_BUCKET: usize = 40;
+/// The missing part of an interval is counted in these fractions, which is exact for whole seconds of a minute.
+const MISSING_UNITS: f64 = 240.0;
 const MANTISSA_BITS: u32 = 12;
 const MANTISSA_MAX: u16 = (1 << MANTISSA_BITS) - 1;
 
@@ -96,12 +100,21 @@ pub(super) fn encode(point: &HistoryPoint) -> SlotData {
     out.put_u8(pressure.cpu_percent.round() as u8);
     out.put_u8(pressure.io_percent.round() as u8);
 
+    let missing = (point.missing_share * MISSING_UNITS).round();
+    out.put_u8(missing.min(MISSING_UNITS - 1.0) as u8);
+
     slot
 }
 
 /// Returns the time of a point in Unix seconds; 0 for an empty slot.
 pub(super) fn unix_s(slot: &SlotData) -> u64 {
     (&slot[..]).get_u32_le().into()
+}
+
+/// Returns `true` if a slot should take the place of the `stored` one in its ring: it is later, or more complete.
+pub(super) fn supersedes(slot: &SlotData, stored: &SlotData) -> bool {
+    let rank = |slot: &SlotData| (unix_s(slot), Reverse(slot[SLOT_DATA_BYTES - 1]));
+    unix_s(slot) > 0 && rank(slot) > rank(stored)
 }
 
 /// Returns the point in a slot; `None` if it is empty.
@@ -150,8 +163,11 @@ pub(super) fn decode(slot: &SlotData) -> Option<HistoryPoint> {
         io_percent: rest.get_u8().into(),
     };
 
+    let missing = f64::from(rest.get_u8()).min(MISSING_UNITS - 1.0);
+
     Some(HistoryPoint {
         unix_s,
+        missing_share: missing / MISSING_UNITS,
         resolution_s: 0,
         is_leader,
         puts_per_s,

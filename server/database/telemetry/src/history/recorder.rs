@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kvorum_admin_api::{ClusterActivity, ErrorRate, HistoryPoint, RequestRates};
 use kvorum_storage::{Disk, SlotData, SlotFile};
 
+use super::copy_files;
 use super::election_slot::{self, RecordedElection};
 use super::file::{self, FIRST_ELECTION, FIRST_JOURNAL, election_slot_number};
 use super::interval::{Gauges, IntervalTotals, SecondTotals, merge};
@@ -13,14 +14,17 @@ use super::peer_copies::PeerCopies;
 use super::point_slot;
 use super::tiers::{Selection, TIERS, Tier};
 
+/// Longest sample that only a late sampler explains, in seconds. A longer one is a pause, and leaves a gap.
+const DELAY_MAX_S: u64 = 3;
+
 /// Recorded metrics and elections.
 #[derive(Debug)]
 pub(crate) struct Recorder {
     slots: Vec<SlotData>,
     /// Slots that are not in the file yet.
     unwritten: BTreeSet<usize>,
-    /// Unfinished interval of each tier.
-    open: [IntervalTotals; TIERS.len()],
+    /// Unfinished interval of each tier but the first.
+    open: [IntervalTotals; TIERS.len() - 1],
     latest: HistoryPoint,
     /// Time of the last call of `push`, 0 before the first.
     pushed_unix_s: u64,
@@ -37,7 +41,7 @@ impl Recorder {
             open: Default::default(),
             latest: HistoryPoint::default(),
             pushed_unix_s: 0,
-            peers: PeerCopies::default(),
+            peers: PeerCopies::restore(copy_files::read(&**disk)),
         };
         recorder.close_intervals();
         (recorder, file)
@@ -80,33 +84,73 @@ impl Recorder {
             before => before,
         };
         let elapsed_s = unix_s.saturating_sub(before).max(1);
-        let mut finer = None;
-        for (number, tier) in TIERS.into_iter().enumerate() {
-            let finer = finer.replace(tier);
-            let step_s = tier.step_s;
-            let Some(open) = self.open.get_mut(number) else {
-                continue;
+
+        let mut totals = IntervalTotals::default();
+        totals.add(second, elapsed_s);
+        self.latest = totals.finish(unix_s, 1, gauges);
+        let sampled_s = if elapsed_s <= DELAY_MAX_S {
+            elapsed_s
+        } else {
+            1
+        };
+        for age_s in 0..sampled_s {
+            let point = HistoryPoint {
+                unix_s: unix_s - age_s,
+                ..self.latest.clone()
             };
+            self.record(TIERS[0].slot(point.unix_s), &point);
+        }
 
-            open.add(second, elapsed_s);
-            if before / step_s == unix_s / step_s {
-                continue;
+        for (index, tier) in TIERS.into_iter().skip(1).enumerate() {
+            // The process may have been paused, or the clock stepped, beyond the end of the open interval.
+            let open_end = before.next_multiple_of(tier.step_s);
+            let end = unix_s.next_multiple_of(tier.step_s);
+            if open_end != end {
+                self.close(index, open_end, gauges);
             }
 
-            let end = unix_s / step_s * step_s;
-            let point = std::mem::take(open).finish(end, gauges);
-            match finer {
-                // The previous run recorded the start of this interval.
-                Some(finer) if self.is_recorded(tier, end) => self.merge_finer(finer, tier, end),
-                _ => self.record(tier.slot(end), &point),
-            }
-
-            if tier.step_s == 1 {
-                self.latest = point;
+            let within_s = elapsed_s.min(unix_s + tier.step_s - end);
+            self.open[index].add(second, within_s);
+            if unix_s == end {
+                self.close(index, end, gauges);
             }
         }
 
         self.peers.tick(&self.slots, unix_s);
+    }
+
+    /// Records the open interval of the tier after the one at `index`, unless it has no samples.
+    fn close(&mut self, index: usize, end_unix_s: u64, gauges: &Gauges) {
+        let (finer, tier) = (TIERS[index], TIERS[index + 1]);
+        let open = std::mem::take(&mut self.open[index]);
+        if open.is_empty() {
+            return;
+        }
+
+        // The previous run may have recorded the start of this interval.
+        if self.is_recorded(tier, end_unix_s) {
+            self.merge_finer(finer, tier, end_unix_s);
+        } else {
+            let point = open.finish(end_unix_s, tier.step_s, gauges);
+            self.record(tier.slot(end_unix_s), &point);
+        }
+    }
+
+    /// Returns this member's own points since a time, for each tier.
+    pub(super) fn own_points(&self, since_unix_s: u64) -> Vec<Vec<SlotData>> {
+        let rings = TIERS
+            .into_iter()
+            .map(|tier| tier.since(&self.slots, since_unix_s));
+        rings.collect()
+    }
+
+    /// Adds the points that this member has lost in a crash, from a peer's copy of them.
+    pub(super) fn complete(&mut self, rings: &[Vec<SlotData>]) {
+        for (tier, ring) in TIERS.into_iter().zip(rings) {
+            for slot in ring {
+                self.unwritten.extend(tier.complete(&mut self.slots, slot));
+            }
+        }
     }
 
     /// Records a leader election. Returns `false` if it is already recorded.
@@ -188,7 +232,7 @@ impl Recorder {
     /// Selects the points of the `span_s` seconds before `end_unix_s`.
     pub(super) fn select(&self, end_unix_s: u64, span_s: u64) -> Selection {
         let mut selection = Selection::new(end_unix_s, span_s, 0);
-        selection.add_tiers(TIERS, &self.slots, self.pushed_unix_s);
+        selection.add_tiers(&TIERS, &self.slots, self.pushed_unix_s);
         self.peers.select_own(&mut selection);
         selection
     }

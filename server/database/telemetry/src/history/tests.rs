@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_admin_api::{Latency, LeaderChangeCause, Pressure, RoundTrip};
+use kvorum_admin_api::{Latency, LeaderChangeCause, Pressure, Rate, RoundTrip};
 use kvorum_core::MemberId;
 use kvorum_storage::{MemDisk, SlotFile};
 
@@ -193,7 +193,7 @@ fn busy_second() -> SecondTotals {
 fn slot_holds_every_metric() {
     let mut totals = IntervalTotals::default();
     totals.add(&busy_second(), 1);
-    let point = totals.finish(START + 7, &gauges(START + 7));
+    let point = totals.finish(START + 7, 1, &gauges(START + 7));
     let slot = point_slot::encode(&point);
 
     let expected = HistoryPoint {
@@ -233,7 +233,7 @@ fn point_of(second: &SecondTotals) -> HistoryPoint {
     totals.add(second, 1);
     HistoryPoint {
         resolution_s: 0,
-        ..totals.finish(START + 1, &gauges(START + 1))
+        ..totals.finish(START + 1, 1, &gauges(START + 1))
     }
 }
 
@@ -368,4 +368,89 @@ fn cluster_activity_includes_only_peers_that_still_report() {
 
     record(&mut recorder, START + 2..START + 9);
     assert_eq!(recorder.cluster_activity().members, 1);
+}
+
+fn open_in_memory() -> (Arc<dyn Disk>, History, HistoryWriter) {
+    let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
+    let (history, writer) = History::open(&disk, None);
+    (disk, history, writer)
+}
+
+fn push_puts(recorder: &mut Recorder, unix_s: u64, puts: u64) {
+    let second = SecondTotals {
+        puts,
+        ..SecondTotals::default()
+    };
+    recorder.push(unix_s, &second, &Gauges::default());
+}
+
+fn count_puts(points: &[HistoryPoint], step_s: u32) -> f64 {
+    let rate = Rate::of(points, step_s.into(), &|point| Some(point.puts_per_s));
+    rate.count
+}
+
+#[test]
+fn every_span_has_the_same_count_despite_restarts_delays_and_a_freeze() {
+    let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
+    let mut recorder = Recorder::open(&disk).0;
+    let mut count = 0;
+    for run in [13..=95, 98..=200, 331..=480] {
+        let file;
+        (recorder, file) = Recorder::open(&disk);
+        for second in run.filter(|second| !(355..430).contains(second) && *second != 123) {
+            let puts = if second == 430 { 0 } else { second % 7 * 50 };
+            push_puts(&mut recorder, START + second, puts);
+            count += puts;
+        }
+        write(&mut recorder, &file.expect("the disk works"));
+    }
+
+    for span_s in [600, 3600, 6 * 3600, 86_400, 14 * 86_400] {
+        let (step_s, points) = recorder.select(START + 480, span_s).finish();
+        let shown = count_puts(&points, step_s);
+        assert!(
+            (shown / count as f64 - 1.0).abs() < 0.01,
+            "{span_s} s: {shown} of {count}"
+        );
+    }
+}
+
+#[test]
+fn points_of_a_removed_member_outlast_every_member_that_has_known_it() {
+    const REMOVED: MemberId = MemberId(2);
+    let end_unix_s = START + 7 * 3600;
+
+    // Its load is older than all but the last tier of a copy.
+    let (_, removed, _) = open_in_memory();
+    for unix_s in (START + 1..=START + 90).chain(end_unix_s - 9..=end_unix_s) {
+        push_puts(
+            &mut removed.recorder.lock(),
+            unix_s,
+            100 * u64::from(unix_s <= START + 90),
+        );
+    }
+
+    let (_, witness, _) = open_in_memory();
+    witness.import_points(Some(REMOVED), &removed.export_points(None, 0));
+    witness.set_peer_status(REMOVED, "b", true, Timestamp::from_unsigned_s(end_unix_s));
+
+    let (disk, successor, mut writer) = open_in_memory();
+    let metrics = crate::metrics::MemberMetrics::new(&prometheus::Registry::new());
+    successor.import_points(Some(REMOVED), &witness.export_points(Some(REMOVED), 0));
+    writer.tick(&successor, &metrics, true);
+    assert_eq!(
+        disk.list().expect("list").len(),
+        1,
+        "the feature level is too low"
+    );
+    successor.save_copies();
+    writer.tick(&successor, &metrics, false);
+
+    let (restarted, _) = History::open(&disk, None);
+    let end = Timestamp::from_unsigned_s(end_unix_s);
+    for span_s in [86_400, 14 * 86_400] {
+        let copies = restarted.peer_histories(end, span_s, Timestamp::from_unix_s(0), &[]);
+        let count = count_puts(&copies[0].points, restarted.points(end, span_s).0);
+        assert_eq!((&*copies[0].name, (count / 100.0).round()), ("b", 90.0));
+    }
 }

@@ -1,4 +1,4 @@
-//! Rings of points at three resolutions, and queries that combine them.
+//! Rings of points at several resolutions, and queries that combine them.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -10,29 +10,33 @@ use super::interval::merge;
 use super::point_slot;
 
 /// Seconds per point, and number of points.
-pub(super) const TIERS: [Tier; 3] = tiers([640, 2176, 20_160]);
+pub(super) const TIERS: [Tier; 3] = tiers([(1, 640), (10, 2176), (60, 20_160)]);
 /// Maximum number of points in a response. Above it, adjacent points are merged.
 const POINTS_MAX: u64 = 360;
 
-/// Lays out rings with these numbers of points, of 1, 10 and 60 seconds each.
-pub(super) const fn tiers([seconds, tens, minutes]: [usize; 3]) -> [Tier; 3] {
-    [
-        Tier {
-            step_s: 1,
-            first: 0,
-            points: seconds,
-        },
-        Tier {
-            step_s: 10,
-            first: seconds,
-            points: tens,
-        },
-        Tier {
-            step_s: 60,
-            first: seconds + tens,
-            points: minutes,
-        },
-    ]
+/// Lays out rings, given the seconds per point and the number of points of each.
+pub(super) const fn tiers<const N: usize>(sizes: [(u64, usize); N]) -> [Tier; N] {
+    let mut tiers = [Tier {
+        step_s: 0,
+        first: 0,
+        points: 0,
+    }; N];
+
+    let mut index = 0;
+    while index < N {
+        let (step_s, points) = sizes[index];
+        tiers[index] = Tier {
+            step_s,
+            first: if index == 0 {
+                0
+            } else {
+                tiers[index - 1].end()
+            },
+            points,
+        };
+        index += 1;
+    }
+    tiers
 }
 
 /// Ring of slots, indexed by time.
@@ -75,6 +79,13 @@ impl Tier {
         })
     }
 
+    /// Returns the recorded intervals that end at or after a time, in the order of the ring.
+    pub(super) fn since(self, slots: &[SlotData], unix_s: u64) -> Vec<SlotData> {
+        let ring = self.of(slots).iter();
+        let recent = ring.filter(|slot| point_slot::unix_s(slot) >= unix_s.max(1));
+        recent.copied().collect()
+    }
+
     /// Merges this tier's points into the interval of `step_s` seconds that ends at `end_unix_s`.
     pub(super) fn merged(self, slots: &[SlotData], end_unix_s: u64, step_s: u64) -> HistoryPoint {
         let recorded = self.recorded(slots, end_unix_s.saturating_sub(step_s) + 1..=end_unix_s);
@@ -85,7 +96,19 @@ impl Tier {
         )
     }
 
-    fn span_s(self) -> u64 {
+    /// Stores a point from another member's ring, unless this one has a better one. Returns the number of the changed slot.
+    pub(super) fn complete(self, slots: &mut [SlotData], slot: &SlotData) -> Option<usize> {
+        let number = self.slot(point_slot::unix_s(slot));
+        let stored = slots.get_mut(number)?;
+        if !point_slot::supersedes(slot, stored) {
+            return None;
+        }
+
+        *stored = *slot;
+        Some(number)
+    }
+
+    pub(super) fn span_s(self) -> u64 {
         self.points as u64 * self.step_s
     }
 }
@@ -138,10 +161,10 @@ impl Selection {
     }
 
     /// Adds the tier that matches the span, and coarser ones for the times that it no longer covers at `now_unix_s`.
-    pub(super) fn add_tiers(&mut self, tiers: [Tier; 3], slots: &[SlotData], now_unix_s: u64) {
+    pub(super) fn add_tiers(&mut self, tiers: &[Tier], slots: &[SlotData], now_unix_s: u64) {
         let unit_s = self.unit_s;
         let mut until = *self.span.end();
-        for tier in tiers.into_iter().filter(|tier| tier.step_s >= unit_s) {
+        for tier in tiers.iter().filter(|tier| tier.step_s >= unit_s) {
             let last = if tier.step_s == unit_s {
                 until
             } else {

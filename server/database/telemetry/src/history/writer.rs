@@ -1,11 +1,12 @@
 //! Saves the history, rarely enough to spare flash storage.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use kvorum_storage::SlotFile;
+use kvorum_storage::{Disk, SlotFile};
 
-use super::History;
+use super::{History, copy_files};
 use crate::metrics::MemberMetrics;
 
 /// Interval between writes to the file on an idle member. Each rewrites about eight disk pages: 940 KB in an hour.
@@ -13,11 +14,15 @@ use crate::metrics::MemberMetrics;
 const IDLE_INTERVAL: Duration = Duration::from_secs(128);
 /// Interval between writes to the file on a member that is applying writes.
 const BUSY_INTERVAL: Duration = Duration::from_secs(8);
+/// Interval between writes of the copies while their members run, and so keep their own points.
+const COPIES_INTERVAL: Duration = Duration::from_hours(1);
 
-/// Writes the metrics history to its file.
+/// Writes the metrics history to its files.
 #[derive(Debug)]
 pub struct HistoryWriter {
+    disk: Arc<dyn Disk>,
     file: Option<SlotFile>,
+    copies_written: Instant,
     written: Instant,
     synced: Instant,
     /// Number of applied writes when the file was last written.
@@ -26,9 +31,11 @@ pub struct HistoryWriter {
 }
 
 impl HistoryWriter {
-    pub(super) fn new(file: Option<SlotFile>) -> Self {
+    pub(super) fn new(disk: Arc<dyn Disk>, file: Option<SlotFile>) -> Self {
         Self {
+            disk,
             file,
+            copies_written: Instant::now(),
             written: Instant::now(),
             synced: Instant::now(),
             puts: 0,
@@ -38,6 +45,32 @@ impl HistoryWriter {
 
     /// Writes pending slots if they are due or the member is stopping. A failure is logged once and is not fatal.
     pub fn tick(&mut self, history: &History, metrics: &MemberMetrics, is_stopping: bool) {
+        self.write_own(history, metrics, is_stopping);
+        if history.saves_copies.load(Ordering::Relaxed) {
+            self.write_copies(history, is_stopping);
+        }
+    }
+
+    fn write_copies(&mut self, history: &History, is_stopping: bool) {
+        let mut recorder = history.recorder.lock();
+        let is_due = is_stopping || recorder.peers.has_news();
+        if !is_due && self.copies_written.elapsed() < COPIES_INTERVAL {
+            return;
+        }
+
+        let updates = recorder.peers.take_updates();
+        drop(recorder);
+        self.copies_written = Instant::now();
+
+        for (file, update) in updates {
+            if let Err(error) = copy_files::write(&*self.disk, file, &update) {
+                tracing::warn!(%error, "failed to write the metrics history of a peer");
+                history.recorder.lock().peers.forget_file(file);
+            }
+        }
+    }
+
+    fn write_own(&mut self, history: &History, metrics: &MemberMetrics, is_stopping: bool) {
         let Some(file) = &self.file else { return };
         let puts = metrics.writes.load(Ordering::Relaxed);
         let interval = if puts == self.puts {

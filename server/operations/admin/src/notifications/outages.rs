@@ -1,4 +1,4 @@
-//! Looks for outages to report. That takes a query to all members, so it happens only after something has changed.
+//! Looks for recorded outages to report, some time after the record or the leader has changed.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use tokio::time::Instant;
 use crate::availability;
 use crate::context::Admin;
 
-/// Time in which the other members start, and contribute their records and the alerts that they have sent.
+/// Time in which the other members start, and contribute the alerts that they have sent.
 const DELAY: Duration = Duration::from_secs(15);
 
 /// When the leader next looks for outages.
 #[derive(Debug, Default)]
 pub(super) struct OutageSearch {
-    /// Term, and the end of this member's last pause.
-    seen: (u64, Option<Timestamp>),
+    /// Term, and the version of the record.
+    seen: (u64, u64),
     due: Option<Instant>,
 }
 
@@ -25,8 +25,7 @@ impl OutageSearch {
     /// Returns `true` from some time after an election or a pause, until [`Self::finish`].
     pub(super) fn is_due(&mut self, admin: &Admin) -> bool {
         let member = &admin.member;
-        let resumed = member.telemetry().history().last_resumption();
-        let seen = (member.status().term, resumed);
+        let seen = (member.status().term, availability::record_version(admin));
         if std::mem::replace(&mut self.seen, seen) != seen {
             self.due = Some(Instant::now() + DELAY);
         }
@@ -41,9 +40,9 @@ impl OutageSearch {
 }
 
 /// Returns the outages that have ended, oldest first.
-pub(super) async fn ended(admin: &Admin) -> Vec<EndedOutage> {
-    let mut pauses = availability::pauses(admin).await;
-    pauses.retain(|pause| !pause.is_brief && !pause.outage.is_ongoing);
+pub(super) fn ended(admin: &Admin) -> Vec<EndedOutage> {
+    let mut pauses = availability::recorded(admin).1;
+    pauses.retain(|pause| !pause.is_brief);
 
     // Receivers may use the ID to detect repetitions, so it must differ between sites.
     let site = site_number(

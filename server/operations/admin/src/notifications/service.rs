@@ -150,7 +150,7 @@ impl Service {
         let role = self.role().await;
         let is_searching = self.outage_search.is_due(&self.admin) && role == Role::Leader;
         let ended = if is_searching {
-            outages::ended(&self.admin).await
+            outages::ended(&self.admin)
         } else {
             Vec::new()
         };

@@ -26,8 +26,8 @@ use kvorum_member::settings::{CHECK_TIMEOUT, PreparedUpdate};
 use kvorum_member::{AuthInfo, Error, MemberHandle};
 use kvorum_peer::PeerRequestError;
 use kvorum_telemetry::clients::instances::InstanceReport;
-use kvorum_telemetry::history::PeerHistory;
 use kvorum_telemetry::history::availability::AvailabilityRecord;
+use kvorum_telemetry::history::{PeerHistory, StoredPoints};
 use kvorum_types::Timestamp;
 use serde::de::DeserializeOwned;
 
@@ -60,7 +60,7 @@ queries! {
     without_fields {
         /// Leader changes that the member has recorded.
         pub Leaders -> Vec<LeaderChange>;
-        /// Outages and downtime that the member has seen.
+        /// The times in which the member did not see the cluster work, and the downtime of hosts.
         pub Availability -> AvailabilityRecord;
         pub Disk -> DiskReport;
         pub SlowRequests -> Vec<SlowRequest>;
@@ -106,7 +106,14 @@ queries! {
             pub reachable: Vec<u64>,
         } -> Vec<PeerHistory>;
         /// Busiest clients and prefixes of the `span_s` seconds until `age_s` seconds ago.
-        pub Traffic { pub span_s: u64, pub age_s: Option<u64> } -> TrafficReport;
+        pub Traffic {
+            pub span_s: u64,
+            pub age_s: Option<u64>,
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            pub age_subsec_ms: Option<u32>,
+        } -> TrafficReport;
+        /// Feature level 4. The points of the member `id` since `since_unix_s`, as the queried member has them.
+        pub MemberPast { pub id: u64, pub since_unix_s: u64 } -> StoredPoints;
         /// Storage usage under a prefix, which is URL-safe base64.
         pub PrefixUsage { pub prefix64: String } -> StorageUsage;
         /// Cancels a watch. The response describes it, or is `None` if it does not exist.
@@ -192,12 +199,13 @@ async fn serve_locally(
                 .history()
                 .leader_changes(&handle.members()),
         ),
-        MemberQuery::Availability => Availability::reply(handle.availability_record()),
+        MemberQuery::Availability => {
+            Availability::reply(handle.telemetry().history().availability(handle.moment()))
+        }
         MemberQuery::SlowRequests => SlowRequests::reply(handle.telemetry().slow_requests()),
         MemberQuery::Instances => Instances::reply(handle.telemetry().instances().report()),
-        MemberQuery::Traffic(Traffic { span_s, age_s }) => {
-            Traffic::reply(handle.telemetry().traffic().report(span_s, age_s))
-        }
+        MemberQuery::Traffic(query) => Traffic::reply(query.serve(handle)),
+        MemberQuery::MemberPast(query) => MemberPast::reply(query.serve(handle)),
         MemberQuery::Disk => {
             // Accesses the file system, which blocks on a stalled disk.
             let handle = handle.clone();
@@ -273,6 +281,23 @@ impl History {
         let (step_s, mut points) = handle.telemetry().history().points(end, self.span_s);
         points.retain(|point| point.unix_s >= self.since_unix_s);
         (step_s, points)
+    }
+}
+
+impl Traffic {
+    fn serve(self, handle: &MemberHandle) -> TrafficReport {
+        let subsec = Duration::from_millis(self.age_subsec_ms.unwrap_or(0).into());
+        let age = Duration::from_secs(self.age_s.unwrap_or(0)).saturating_add(subsec);
+        let traffic = handle.telemetry().traffic();
+        traffic.report(Duration::from_secs(self.span_s), age)
+    }
+}
+
+impl MemberPast {
+    fn serve(self, handle: &MemberHandle) -> StoredPoints {
+        let peer = Some(MemberId(self.id)).filter(|id| *id != handle.identity().member_id);
+        let history = handle.telemetry().history();
+        history.export_points(peer, self.since_unix_s)
     }
 }
 
@@ -439,6 +464,7 @@ mod tests {
         let traffic = Traffic {
             span_s: 60,
             age_s: None,
+            age_subsec_ms: None,
         };
         let read = backups::Read {
             file: "a".to_owned(),

@@ -42,7 +42,7 @@ pub fn key_counts(members: Members<'_>) -> Line {
 
 /// Returns the number of watchers over time.
 pub fn watcher_counts(members: Members<'_>) -> Line {
-    members.sum("", "", &|point| Some(point.watchers.into()))
+    members.total("", "", &|point| Some(point.watchers.into()))
 }
 
 /// What the history says about the selected range. A value is `None` if it was not recorded.
@@ -72,8 +72,6 @@ impl RangeSummary {
         let time = history.time();
         let keys = key_counts(members);
         let first_keys = keys.values().next();
-        let writes = members.sum("", "", &|point| Some(writes_per_s(point)));
-        let events = members.sum("", "", &|point| Some(point.watch_events_per_s));
 
         Self {
             is_loaded: true,
@@ -83,8 +81,8 @@ impl RangeSummary {
             last_keys: plot::value_at(&keys.points, time.end_ms),
             last_watchers: plot::value_at(&watcher_counts(members).points, time.end_ms),
             last_leader: members.leader(),
-            writes_per_s: writes.mean(),
-            events_per_s: events.mean(),
+            writes_per_s: members.rate(&|point| Some(writes_per_s(point))),
+            events_per_s: members.rate(&|point| Some(point.watch_events_per_s)),
             commit: members.quantiles(Latency::Commit),
             slowest_fsync: members.slowest(Latency::Fsync),
             free_bytes: history

@@ -2,6 +2,7 @@
 //!
 //! Each I/O thread counts into a [`TrafficRecorder`] of its own, so its lock is contended only while a report is built.
 
+mod counts;
 mod top_table;
 
 use std::collections::VecDeque;
@@ -12,10 +13,10 @@ use std::time::{Duration, Instant};
 use kvorum_admin_api::TrafficReport;
 use parking_lot::Mutex;
 
-use top_table::{Counts, Row, TopTable};
+use counts::{Amounts, Counts, INTERVAL, Overlap};
+use top_table::{Row, TopTable};
 
-/// Length of one interval of the history, in seconds.
-const INTERVAL_S: u64 = 30;
+const RETENTION: Duration = Duration::from_secs(TrafficReport::SPAN_MAX_S);
 /// Number of rows that a closed interval keeps for their bytes, and again for their requests.
 const KEPT_ROWS: usize = 8;
 /// Length at which user names, user agents and prefixes are truncated, in bytes.
@@ -44,6 +45,17 @@ pub struct TrafficSample<'a> {
     pub sent_bytes: usize,
 }
 
+impl TrafficSample<'_> {
+    fn amounts(&self) -> Amounts {
+        [
+            self.requests,
+            u64::from(self.failed),
+            self.received_bytes as u64,
+            self.sent_bytes as u64,
+        ]
+    }
+}
+
 /// Traffic of all threads of a member.
 #[derive(Debug, Default)]
 pub struct Traffic(Mutex<Vec<TrafficRecorder>>);
@@ -57,14 +69,13 @@ impl Traffic {
         recorder
     }
 
-    /// Returns the busiest clients and prefixes. The span is shortened by up to 30 seconds, to the start of an interval.
-    /// One that ended `age_s` seconds ago is extended to whole intervals instead.
+    /// Returns the busiest clients and prefixes of the span that ended `age` ago.
     #[must_use]
-    pub fn report(&self, span_s: u64, age_s: Option<u64>) -> TrafficReport {
+    pub fn report(&self, span: Duration, age: Duration) -> TrafficReport {
         let recorders = self.0.lock().clone();
         let reports = recorders
             .iter()
-            .flat_map(|recorder| recorder.reports(span_s, age_s));
+            .flat_map(|recorder| recorder.0.lock().reports(span, age, Instant::now()));
         TrafficReport::sum(reports)
     }
 }
@@ -78,15 +89,6 @@ impl TrafficRecorder {
         Self(Arc::new(Mutex::new(ThreadTraffic::new(Instant::now()))))
     }
 
-    /// Returns reports whose sum is the average over the `span_s` seconds that ended `age_s` seconds ago, or now.
-    fn reports(&self, span_s: u64, age_s: Option<u64>) -> Vec<TrafficReport> {
-        let mut traffic = self.0.lock();
-        match age_s {
-            None => traffic.reports(span_s, Instant::now()),
-            Some(age_s) => traffic.past_reports(span_s, age_s, Instant::now()),
-        }
-    }
-
     /// Counts a sample. `now` must not decrease by more than the duration of a call.
     pub fn record(&self, sample: &TrafficSample<'_>, now: Instant) {
         self.0.lock().record(sample, now);
@@ -96,9 +98,8 @@ impl TrafficRecorder {
 #[derive(Debug)]
 struct ThreadTraffic {
     started: Instant,
-    /// Number of the open interval since `started`.
-    interval: u64,
-    interval_end: Instant,
+    /// Start of the open interval, since `started`.
+    interval: Duration,
     total: Counts,
     clients: TopTable,
     prefixes: TopTable,
@@ -108,7 +109,7 @@ struct ThreadTraffic {
 
 #[derive(Debug)]
 struct ClosedInterval {
-    number: u64,
+    start: Duration,
     total: Counts,
     clients: Vec<Row>,
     prefixes: Vec<Row>,
@@ -118,8 +119,7 @@ impl ThreadTraffic {
     fn new(now: Instant) -> Self {
         Self {
             started: now,
-            interval: 0,
-            interval_end: now + Duration::from_secs(INTERVAL_S),
+            interval: Duration::ZERO,
             total: Counts::default(),
             clients: TopTable::default(),
             prefixes: TopTable::default(),
@@ -128,29 +128,34 @@ impl ThreadTraffic {
     }
 
     fn record(&mut self, sample: &TrafficSample<'_>, now: Instant) {
+        let now = now.saturating_duration_since(self.started);
         self.advance(now);
 
+        let offset = now.saturating_sub(self.interval);
         let sample = TrafficSample {
             user_agent: truncate(sample.user_agent),
             key: sample.key.map(prefix_of),
             ..*sample
         };
-        self.total.add(&sample);
-        self.clients
-            .add((sample.address, sample.user, sample.user_agent), &sample);
+        self.total.add(sample.amounts(), offset);
+        self.clients.add(
+            (sample.address, sample.user, sample.user_agent),
+            &sample,
+            offset,
+        );
         if let Some(prefix) = sample.key {
-            self.prefixes.add(prefix, &sample);
+            self.prefixes.add(prefix, &sample, offset);
         }
     }
 
     /// Closes the open interval if `now` is past its end.
-    fn advance(&mut self, now: Instant) {
-        if now < self.interval_end {
+    fn advance(&mut self, now: Duration) {
+        if now < self.interval + INTERVAL {
             return;
         }
 
         let closed = ClosedInterval {
-            number: self.interval,
+            start: self.interval,
             total: std::mem::take(&mut self.total),
             clients: self.clients.take_top(KEPT_ROWS),
             prefixes: self.prefixes.take_top(KEPT_ROWS),
@@ -159,61 +164,51 @@ impl ThreadTraffic {
             self.closed.push_back(closed);
         }
 
-        self.interval = (now - self.started).as_secs() / INTERVAL_S;
-        self.interval_end = self.started + Duration::from_secs((self.interval + 1) * INTERVAL_S);
-        let oldest = self.first_interval(TrafficReport::SPAN_MAX_S);
-        self.closed.retain(|closed| closed.number >= oldest);
+        self.interval = Duration::from_secs(now.as_secs() - now.as_secs() % INTERVAL.as_secs());
+        self.closed
+            .retain(|closed| closed.start + INTERVAL + RETENTION > now);
     }
 
-    /// Returns the first interval that lies within the last `span_s` seconds.
-    fn first_interval(&self, span_s: u64) -> u64 {
-        let intervals = (span_s / INTERVAL_S).max(1);
-        (self.interval + 1).saturating_sub(intervals)
-    }
-
-    /// Returns one report for each interval, with its share of the averages over the last `span_s` seconds.
-    fn reports(&mut self, span_s: u64, now: Instant) -> Vec<TrafficReport> {
+    /// Returns one report for each interval, with its share of the averages over the span that ended `age` ago. The span
+    /// is shortened to the time that this thread has counts for.
+    fn reports(&mut self, span: Duration, age: Duration, now: Instant) -> Vec<TrafficReport> {
+        let now = now.saturating_duration_since(self.started);
         self.advance(now);
-        self.interval_reports(self.first_interval(span_s), self.interval, now)
-    }
 
-    /// Like `reports`, for all retained intervals that overlap a span which ended `age_s` seconds ago.
-    fn past_reports(&mut self, span_s: u64, age_s: u64, now: Instant) -> Vec<TrafficReport> {
-        self.advance(now);
-        let Some(end_s) = (now - self.started).as_secs().checked_sub(age_s) else {
-            return Vec::new();
-        };
-
-        let oldest = self.first_interval(TrafficReport::SPAN_MAX_S);
-        let first = end_s.saturating_sub(span_s) / INTERVAL_S;
-        self.interval_reports(first.max(oldest), end_s / INTERVAL_S, now)
-    }
-
-    fn interval_reports(&self, first: u64, last: u64, now: Instant) -> Vec<TrafficReport> {
-        let start = |interval: u64| self.started + Duration::from_secs(interval * INTERVAL_S);
-        let end = now.min(start(last + 1));
-        let seconds = end
-            .saturating_duration_since(start(first))
-            .as_secs_f64()
-            .max(1.0);
-
-        let entries = |rows: &[Row]| rows.iter().map(|row| row.entry(seconds)).collect();
-        let report = |total: &Counts, clients: &[Row], prefixes: &[Row]| TrafficReport {
-            total: total.rates(seconds),
-            clients: entries(clients),
-            prefixes: entries(prefixes),
-            unreachable_members: Vec::new(),
+        let end = now.saturating_sub(age);
+        let span = end.saturating_sub(span).max(now.saturating_sub(RETENTION))..end;
+        let report = |start: Duration, total: &Counts, clients: &[Row], prefixes: &[Row]| {
+            let overlap = Overlap::new(start, &span, now);
+            let entries =
+                |rows: &[Row]| rows.iter().filter_map(|row| row.entry(&overlap)).collect();
+            TrafficReport {
+                total: total.rates(&overlap),
+                clients: entries(clients),
+                prefixes: entries(prefixes),
+                covered_s: overlap.span_s,
+                ..TrafficReport::default()
+            }
         };
 
         let closed = self
             .closed
             .iter()
-            .filter(|closed| (first..=last).contains(&closed.number))
-            .map(|closed| report(&closed.total, &closed.clients, &closed.prefixes));
-        let open = report(&self.total, &self.clients.rows(), &self.prefixes.rows());
-        closed
-            .chain((last >= self.interval).then_some(open))
-            .collect()
+            .filter(|closed| closed.start + INTERVAL > span.start && closed.start < span.end)
+            .map(|closed| {
+                report(
+                    closed.start,
+                    &closed.total,
+                    &closed.clients,
+                    &closed.prefixes,
+                )
+            });
+        let open = report(
+            self.interval,
+            &self.total,
+            &self.clients.rows(),
+            &self.prefixes.rows(),
+        );
+        closed.chain([open]).collect()
     }
 }
 
@@ -279,7 +274,11 @@ mod tests {
             assert!(traffic.clients.len().max(traffic.prefixes.len()) <= top_table::ROWS_MAX);
         }
 
-        let report = TrafficReport::sum(traffic.reports(300, start + Duration::from_secs(100)));
+        let report = TrafficReport::sum(traffic.reports(
+            Duration::from_secs(300),
+            Duration::ZERO,
+            start + Duration::from_secs(100),
+        ));
         let near = |actual: f64, expected: f64| (actual / expected - 1.0).abs() < 0.01;
         assert!(near(report.total.requests_per_s, 1051.0), "{report:?}");
 
@@ -299,19 +298,49 @@ mod tests {
     }
 
     #[test]
+    fn every_span_has_the_rate_of_its_own_requests() {
+        // 300 requests per second from second 50 to second 71.
+        let start = Instant::now();
+        let mut traffic = ThreadTraffic::new(start);
+        for number in 0..21 * 300 {
+            let offset = Duration::from_secs(50) + Duration::from_secs(number) / 300;
+            traffic.record(&range("app", b"a", 1), start + offset);
+        }
+
+        let mut rate = |span_s, age_s| {
+            let (span, age) = (Duration::from_secs(span_s), Duration::from_secs(age_s));
+            let report =
+                TrafficReport::sum(traffic.reports(span, age, start + Duration::from_secs(71)));
+            let listed = report.clients.first().map(|entry| entry.rates);
+            assert_eq!(listed.unwrap_or_default(), report.total);
+            (report.total.requests_per_s.round(), report.covered_s)
+        };
+        assert_eq!(rate(10, 0), (300.0, 10.0));
+        assert_eq!(rate(12, 6), (300.0, 12.0));
+        assert_eq!(rate(63, 0), (100.0, 63.0));
+        assert_eq!(rate(3600, 11), (50.0, 60.0));
+        assert_eq!(rate(10, 25), (0.0, 10.0));
+        assert_eq!(rate(10, 100), (0.0, 0.0));
+    }
+
+    #[test]
     fn old_traffic_leaves_span_and_memory() {
         let start = Instant::now();
         let mut traffic = ThreadTraffic::new(start);
         traffic.record(&range("early", b"a", 1), start);
 
         let mut clients = |span_s, now_s| {
-            let reports = traffic.reports(span_s, start + Duration::from_secs(now_s));
+            let reports = traffic.reports(
+                Duration::from_secs(span_s),
+                Duration::ZERO,
+                start + Duration::from_secs(now_s),
+            );
             TrafficReport::sum(reports).clients.len()
         };
         assert_eq!(clients(60, 59), 1);
-        assert_eq!(clients(60, 61), 0);
+        assert_eq!(clients(60, 62), 0);
         assert_eq!(clients(3600, 3599), 1);
-        assert_eq!(clients(3600, 3601), 0);
+        assert_eq!(clients(3600, 3630), 0);
         assert!(traffic.closed.is_empty());
     }
 }

@@ -6,41 +6,17 @@
 use std::cmp::Reverse;
 use std::hash::{BuildHasher as _, Hash};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use foldhash::HashMap;
 use kvorum_admin_api::{ByteString, ClientOrigin, TrafficEntry, TrafficRates};
 
+use super::counts::{Counts, Overlap};
 use super::{TrafficSample, truncate};
 
 pub(super) const ROWS_MAX: usize = 224;
 /// Number of rows that an eviction keeps for their bytes, and again for their requests.
 const SURVIVORS: usize = 24;
-
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Counts {
-    requests: u64,
-    errors: u64,
-    received_bytes: u64,
-    sent_bytes: u64,
-}
-
-impl Counts {
-    pub(super) fn add(&mut self, sample: &TrafficSample<'_>) {
-        self.requests += sample.requests;
-        self.errors += u64::from(sample.failed);
-        self.received_bytes += sample.received_bytes as u64;
-        self.sent_bytes += sample.sent_bytes as u64;
-    }
-
-    pub(super) fn rates(&self, seconds: f64) -> TrafficRates {
-        TrafficRates {
-            requests_per_s: self.requests as f64 / seconds,
-            errors_per_s: self.errors as f64 / seconds,
-            received_bytes_per_s: self.received_bytes as f64 / seconds,
-            sent_bytes_per_s: self.sent_bytes as f64 / seconds,
-        }
-    }
-}
 
 /// Counts of one subject.
 #[derive(Clone, Debug)]
@@ -74,13 +50,18 @@ impl LargestCall {
 }
 
 impl Row {
-    /// Returns the row with its averages over `seconds`.
-    pub(super) fn entry(&self, seconds: f64) -> TrafficEntry {
+    /// Returns the row with its share of the averages over a span; `None` if it had no traffic then.
+    pub(super) fn entry(&self, overlap: &Overlap) -> Option<TrafficEntry> {
+        let rates = self.counts.rates(overlap);
+        if rates == TrafficRates::default() {
+            return None;
+        }
+
         let call = &self.largest;
         let address = call
             .address
             .map(|address| address.to_canonical().to_string());
-        TrafficEntry {
+        Some(TrafficEntry {
             client: ClientOrigin {
                 address: address.unwrap_or_default(),
                 user: String::from_utf8_lossy(&call.user).into_owned(),
@@ -89,8 +70,8 @@ impl Row {
             prefix: call.prefix.as_deref().map(ByteString::new),
             method: call.method.to_owned(),
             largest_bytes: call.bytes as u64,
-            rates: self.counts.rates(seconds),
-        }
+            rates,
+        })
     }
 }
 
@@ -99,7 +80,7 @@ impl Row {
 pub(super) struct TopTable(HashMap<u64, Row>);
 
 impl TopTable {
-    pub(super) fn add(&mut self, subject: impl Hash, sample: &TrafficSample<'_>) {
+    pub(super) fn add(&mut self, subject: impl Hash, sample: &TrafficSample<'_>, offset: Duration) {
         if self.len() >= ROWS_MAX {
             let survivors = self.drain_top(SURVIVORS);
             self.0.extend(survivors);
@@ -110,7 +91,7 @@ impl TopTable {
             counts: Counts::default(),
             largest: LargestCall::new(sample),
         });
-        row.counts.add(sample);
+        row.counts.add(sample.amounts(), offset);
         if sample.received_bytes + sample.sent_bytes > row.largest.bytes {
             row.largest = LargestCall::new(sample);
         }
@@ -138,11 +119,9 @@ impl TopTable {
     fn drain_top(&mut self, count: usize) -> Vec<(u64, Row)> {
         let mut rows: Vec<_> = self.0.drain().collect();
         if rows.len() > 2 * count {
-            let by_bytes =
-                |(_, row): &(u64, Row)| Reverse(row.counts.received_bytes + row.counts.sent_bytes);
-            rows.select_nth_unstable_by_key(count, by_bytes);
+            rows.select_nth_unstable_by_key(count, |(_, row)| Reverse(row.counts.bytes()));
             rows[count..]
-                .select_nth_unstable_by_key(count, |(_, row)| Reverse(row.counts.requests));
+                .select_nth_unstable_by_key(count, |(_, row)| Reverse(row.counts.requests()));
             rows.truncate(2 * count);
         }
         rows

@@ -1,16 +1,18 @@
 //! What a member remembers about availability across restarts, and its encoding in slots of the history file.
 //!
-//! A slot has a tag and little-endian fields. Each slot stands alone, because any may be lost.
+//! A slot has a tag and little-endian fields. Each slot stands alone, because any may be lost. 0.5.0 skips the
+//! tags that it does not know, and takes the copy of the recorded pauses for its own.
 
 use bytes::{Buf, BufMut};
 use kvorum_admin_api::availability::{Downtime, HostAvailability, Outage, OutageCause};
 use kvorum_storage::{SLOT_DATA_BYTES, SlotData};
 use kvorum_types::Timestamp;
 
-use super::record::{Pause, UNSEEN};
+use super::record::{Gap, PAUSES_MAX, Pause, Reason};
 
 const HOSTS_MAX: usize = 31;
-const PAUSES_MAX: usize = 96;
+/// Number of gaps. They take the slots of the oldest pauses, which the replicated state has too.
+pub(super) const GAPS_MAX: usize = 32;
 const DOWNTIMES_MAX: usize = 128;
 /// Number of slots: one for the status, and one for each row.
 pub(crate) const JOURNAL_SLOTS: usize = 1 + HOSTS_MAX + PAUSES_MAX + DOWNTIMES_MAX;
@@ -21,13 +23,14 @@ const STATUS: u8 = 1;
 const HOST: u8 = 2;
 const PAUSE: u8 = 3;
 const DOWNTIME: u8 = 4;
+const GAP: u8 = 5;
 /// Stands for a missing term, duration or end.
 const NONE: u64 = u64::MAX;
 
 /// What a member last saw, for its next start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Status {
-    /// Term of the last election.
+    /// Term at that time.
     pub(super) term: u64,
     /// A moment at which the cluster worked. If there is a `cause`, it is the last one.
     pub(super) worked: Timestamp,
@@ -46,65 +49,27 @@ pub(super) struct Journal {
     /// Names, and when each was first seen.
     hosts: Vec<(String, Timestamp)>,
     pauses: Vec<Pause>,
+    pub(super) gaps: Vec<Gap>,
     downtimes: Vec<(String, Downtime)>,
 }
 
 impl Journal {
-    /// Returns the time since which no pause is missing.
+    /// Returns the start of the observations.
     pub(super) fn since(&self) -> Option<Timestamp> {
-        let oldest = self.pauses.first();
-        match oldest.filter(|_| self.pauses.len() >= PAUSES_MAX) {
-            Some(oldest) => Some(Timestamp::from_unsigned_ms(oldest.outage.start_unix_ms)),
-            None => self.hosts.iter().map(|(_, since)| *since).min(),
-        }
+        self.hosts.iter().map(|(_, since)| *since).min()
     }
 
     pub(super) fn pauses(&self) -> &[Pause] {
         &self.pauses
     }
 
-    pub(super) fn add_pause(&mut self, pause: Pause) {
-        if self.pauses.len() >= PAUSES_MAX {
-            self.pauses.remove(0);
-        }
-        self.pauses.push(pause);
-    }
-
-    /// Adds a pause of another member in its place, unless it is known, or older than all of a full list.
-    pub(super) fn adopt_pause(&mut self, pause: Pause) {
-        let is_same_stall = |known: &&mut Pause| {
-            known.is_stall()
-                && pause.is_stall()
-                && known.outage.start_unix_ms < pause.end_unix_ms
-                && pause.outage.start_unix_ms < known.end_unix_ms
-        };
-        if let Some(known) = self.pauses.iter_mut().rfind(is_same_stall) {
-            if known.outage.cause == UNSEEN {
-                known.outage.cause = pause.outage.cause;
-            }
-            known.outage.start_unix_ms = known.outage.start_unix_ms.min(pause.outage.start_unix_ms);
-            known.end_unix_ms = known.end_unix_ms.max(pause.end_unix_ms);
-            known.outage.duration_ms = Some(known.end_unix_ms - known.outage.start_unix_ms);
-            return;
-        }
-
-        if self.pauses.iter().any(|known| known.id() == pause.id()) {
-            return;
-        }
-
-        let position = self
-            .pauses
-            .partition_point(|known| known.end_unix_ms <= pause.end_unix_ms);
-        self.pauses.insert(position, pause);
-        if self.pauses.len() > PAUSES_MAX {
-            self.pauses.remove(0);
-        }
-    }
-
-    /// Returns the pause that the election of this term ended.
-    pub(super) fn pause_mut(&mut self, term: u64) -> Option<&mut Pause> {
-        let mut pauses = self.pauses.iter_mut();
-        pauses.rfind(|pause| pause.term == Some(term))
+    /// Replaces the pauses with the `recorded` ones. Those that 0.5.0 has left stay until their time is `settled`.
+    pub(super) fn set_pauses(&mut self, recorded: &[Pause], settled: Timestamp) {
+        let is_recorded = |pause: &Pause| recorded.iter().any(|known| known.id() == pause.id());
+        self.pauses
+            .retain(|pause| pause.end_unix_ms > settled.unsigned_ms() && !is_recorded(pause));
+        self.pauses.splice(..0, recorded.iter().cloned());
+        self.pauses.truncate(PAUSES_MAX);
     }
 
     /// Returns each host with its downtime.
@@ -137,6 +102,33 @@ impl Journal {
             }
             self.hosts.push((name.to_owned(), now));
         }
+    }
+
+    /// Takes over when the hosts were first seen, and their downtime before this member's own observations.
+    pub(super) fn adopt_hosts(&mut self, hosts: &[HostAvailability]) {
+        for (name, since) in &mut self.hosts {
+            let Some(host) = hosts.iter().find(|host| host.name == *name) else {
+                continue;
+            };
+
+            let own_ms = since.unsigned_ms();
+            let earlier = host.down.iter().filter(|down| down.start_unix_ms < own_ms);
+            self.downtimes.extend(earlier.map(|down| {
+                let end_unix_ms = down.end_unix_ms.or(Some(own_ms));
+                (
+                    name.clone(),
+                    Downtime {
+                        end_unix_ms,
+                        ..*down
+                    },
+                )
+            }));
+            *since = Timestamp::from_unsigned_ms(host.since_unix_ms.min(own_ms));
+        }
+
+        self.downtimes.sort_by_key(|(_, down)| down.start_unix_ms);
+        let excess = self.downtimes.len().saturating_sub(DOWNTIMES_MAX);
+        self.downtimes.drain(..excess);
     }
 
     /// Records that a host has been down since `start`, unless it already is.
@@ -181,7 +173,12 @@ impl Journal {
 
         add(self.status.iter().map(encode_status).collect(), 1);
         add(self.hosts.iter().map(encode_host).collect(), HOSTS_MAX);
-        add(self.pauses.iter().map(encode_pause).collect(), PAUSES_MAX);
+        let displaced = (self.pauses.len() + self.gaps.len()).saturating_sub(PAUSES_MAX);
+        let pauses = self.pauses.iter().skip(displaced).map(encode_pause);
+        add(
+            pauses.chain(self.gaps.iter().map(encode_gap)).collect(),
+            PAUSES_MAX,
+        );
         let downtimes = self.downtimes.iter().map(encode_downtime);
         add(downtimes.collect(), DOWNTIMES_MAX);
         slots
@@ -197,6 +194,7 @@ impl Journal {
                 HOST => journal.hosts.extend(decode_host(input)),
                 PAUSE => journal.pauses.extend(decode_pause(input)),
                 DOWNTIME => journal.downtimes.extend(decode_downtime(input)),
+                GAP => journal.gaps.extend(decode_gap(input)),
                 _ => {}
             }
         }
@@ -276,6 +274,46 @@ fn decode_pause(input: &mut &[u8]) -> Option<Pause> {
             is_ongoing: false,
             is_unconfirmed: false,
             cause: get_cause(input)?,
+        },
+    })
+}
+
+fn encode_gap(gap: &Gap) -> SlotData {
+    encode_slot(GAP, |out| {
+        for number in [gap.start_ms, gap.end_ms, gap.terms.0, gap.terms.1] {
+            out.put_u64_le(number);
+        }
+
+        match &gap.reason {
+            Reason::Stopped {
+                was_shutdown,
+                is_timed,
+            } => {
+                out.put_slice(&[1, u8::from(*was_shutdown), u8::from(*is_timed)]);
+            }
+            Reason::Frozen => out.put_u8(2),
+            Reason::Stuck => out.put_u8(3),
+            reason => {
+                out.put_u8(4);
+                put_cause(out, Some(&reason.to_cause()));
+            }
+        }
+    })
+}
+
+fn decode_gap(input: &mut &[u8]) -> Option<Gap> {
+    Some(Gap {
+        start_ms: input.get_u64_le(),
+        end_ms: input.get_u64_le(),
+        terms: (input.get_u64_le(), input.get_u64_le()),
+        reason: match input.get_u8() {
+            1 => Reason::Stopped {
+                was_shutdown: input.get_u8() != 0,
+                is_timed: input.get_u8() != 0,
+            },
+            2 => Reason::Frozen,
+            3 => Reason::Stuck,
+            _ => Reason::from_cause(&get_cause(input)?),
         },
     })
 }

@@ -1,27 +1,33 @@
 //! When the cluster was down, and when each host was.
 //!
-//! No member sees every outage: after a power failure none was running, and one that is cut off sees an outage that the
-//! others do not have. So each member records a [`Pause`] from the last moment at which it saw the cluster work until the
-//! next election. That is an upper bound, and the shortest pause before an election is the cluster's. Pauses are matched
-//! by the term of that election, so the members' clocks need not agree.
+//! **The cluster was down while no member saw it work.** No member can tell that alone: after a power failure none was
+//! running, and one that is cut off misses a cluster that works. So each only notes its *gaps*, the times in which it did
+//! not see the cluster work, and an outage is what the gaps of a majority have in common. A finished outage is recorded once,
+//! in the replicated state, and the gaps are then dropped. `server/decisions/outages.md` has the reasons.
 //!
-//! A cluster can also look healthy and commit nothing. `stalls` measures that from the writes of its clients.
+//! | File | Content |
+//! |---|---|
+//! | `observation` | what one second shows |
+//! | `tracker`, `journal` | one member's gaps, and how they outlast a restart |
+//! | `outages`, `cause` | the rule; start reading here |
+//! | `report` | the 14 days that users see |
 //!
-//! Start reading at `tracker`, which turns a member's observations into its `journal`. `merge` combines the members'
-//! records. All of them get the time as an argument, and the journal changes only when something happens.
+//! All of them get the time as an argument, and the journal changes only when something happens.
 
+mod cause;
 mod journal;
-mod merge;
 mod observation;
+mod outages;
 mod record;
-mod stalls;
+mod report;
 #[cfg(test)]
 mod tests;
 mod tracker;
+mod witness;
 
 pub(super) use journal::JOURNAL_SLOTS;
-pub use merge::{lasting_pauses, merge_availability, merge_pauses};
-pub(super) use observation::Election;
 pub use observation::{ClusterView, HostView, Moment, WriteCounts};
-pub use record::{AvailabilityRecord, Pause};
+pub use outages::{Findings, Testimony, find_outages};
+pub use record::{AvailabilityRecord, PAUSES_MAX, Pause};
+pub use report::merge_availability;
 pub(super) use tracker::{PreviousRun, Tracker};

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use kvorum_admin_api::availability::OutageCause;
 use kvorum_types::Timestamp;
+
+use super::record::Reason;
 
 /// One reading of both clocks of a member.
 #[derive(Clone, Copy, Debug)]
@@ -34,8 +35,6 @@ pub struct ClusterView {
     pub has_leader: bool,
     /// True if it is that leader.
     pub is_leader: bool,
-    /// Effective election timeout.
-    pub election_timeout: Duration,
     /// All members, including this one.
     pub hosts: Vec<HostView>,
     /// Progress of the writes.
@@ -73,16 +72,35 @@ pub struct HostView {
 }
 
 impl ClusterView {
-    /// Returns what keeps the cluster from accepting writes, if anything does.
-    pub(super) fn obstacle(&self) -> Option<OutageCause> {
-        if self.has_majority() {
-            return (!self.has_leader).then_some(OutageCause::NoLeader);
+    /// Returns why this member has not seen the cluster work since it had the counts `before`; `None` if it has.
+    pub(super) fn obstacle(&self, before: &WriteCounts, was_stuck: bool) -> Option<Reason> {
+        // Without a leader, an applied write may come from the replay of the log.
+        let writes = &self.writes;
+        if self.has_leader && writes.applied != before.applied {
+            return None;
         }
 
-        let names = self.offline_voters().map(|host| host.name.clone());
-        let mut unreachable: Vec<_> = names.filter(|name| !name.is_empty()).collect();
-        unreachable.sort();
-        Some(OutageCause::NoQuorum { unreachable })
+        if !self.has_majority() {
+            let names = self.offline_voters().map(|host| host.name.clone());
+            let mut unreachable: Vec<_> = names.filter(|name| !name.is_empty()).collect();
+            unreachable.sort();
+            return Some(Reason::NoQuorum { unreachable });
+        }
+        if !self.has_leader {
+            return Some(Reason::NoLeader);
+        }
+
+        // The writes of other members' clients wait in the log.
+        let is_log_stuck = writes.committed_index == before.committed_index
+            && before.last_index > writes.committed_index;
+        let is_waiting = is_log_stuck || writes.started > before.ended;
+
+        // After one rejected write, full disks need no further attempts to show that they still reject them.
+        let is_full = writes.are_disks_full && (is_waiting || was_stuck);
+        if is_full || (self.is_leader && is_waiting) {
+            return Some(Reason::Stuck);
+        }
+        is_waiting.then_some(Reason::Waiting)
     }
 
     /// Returns how long a majority has been missing at least. A stalled disk is noticed only after some seconds.
@@ -106,18 +124,4 @@ impl ClusterView {
         let hosts = self.hosts.iter();
         hosts.filter(|host| host.is_voter && host.offline_for.is_some())
     }
-}
-
-/// What a leader has reported about its election.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Election {
-    pub(crate) term: u64,
-    /// Time since the election.
-    pub(crate) age: Duration,
-    /// Time for which the leader had not heard from its predecessor; `None` if it had seen none since its start.
-    pub(crate) leaderless: Option<Duration>,
-    /// True if the leader knows what happened to its predecessor.
-    pub(crate) has_cause: bool,
-    /// True if that predecessor is the observing member.
-    pub(crate) succeeds_self: bool,
 }

@@ -2,29 +2,129 @@
 
 use kvorum_admin_api::availability::{HostAvailability, Outage, OutageCause};
 use kvorum_admin_api::{LeaderChange, LeaderChangeCause};
+use kvorum_types::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// Cause of a pause in which no member was measured as down.
-pub(super) const UNSEEN: OutageCause = OutageCause::NoQuorum {
+/// Cause of a pause that no member can explain.
+pub(super) const UNKNOWN: OutageCause = OutageCause::NoQuorum {
     unreachable: Vec::new(),
 };
+/// A pause counts as an outage from this duration, in milliseconds.
+pub(super) const OUTAGE_MIN_MS: u64 = 5000;
+/// Longest time that a member runs without a trace in the history file, in milliseconds: the save interval of an idle
+/// member, and the delay of the page cache.
+pub(super) const UNSAVED_MAX_MS: u64 = 1000 * (128 + 35);
+/// Number of pauses that are kept.
+pub const PAUSES_MAX: usize = 96;
+/// End of a gap that continues.
+pub(super) const OPEN: u64 = u64::MAX;
+
+/// Start and end, in Unix milliseconds of the cluster time.
+pub(super) type Period = (u64, u64);
 
 /// What one member has seen of the cluster and its hosts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AvailabilityRecord {
-    /// Time since which `pauses` is complete, in Unix milliseconds; `None` before the member has seen the cluster work.
+    /// Start of its observations, in Unix milliseconds; `None` before the member has seen the cluster work.
     pub(super) since_unix_ms: Option<u64>,
-    /// True if the cluster works now.
+    /// Time of this report by its clock; `None` from 0.5.0.
+    pub(super) now_unix_ms: Option<u64>,
+    /// True if it sees the cluster work now. Members of 0.5.0 require the field.
     pub(super) is_working: bool,
-    /// Oldest first. The last one may be ongoing.
-    pub(super) pauses: Vec<Pause>,
+    /// Those that are not settled yet, oldest first.
+    #[serde(default)]
+    pub(super) gaps: Vec<Gap>,
+    /// Its copy of the recorded pauses, oldest first. From 0.5.0, its own view of them, and the last one may be ongoing.
+    pub pauses: Vec<Pause>,
     /// The hosts that it has known, including earlier ones.
     pub(super) hosts: Vec<HostAvailability>,
-    /// `None` from a learner.
-    pub(super) writes: Option<WriteRecord>,
 }
 
-/// A period in which a member did not see the cluster work.
+/// A time in which one member did not see the cluster work.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Gap {
+    pub(super) start_ms: u64,
+    pub(super) end_ms: u64,
+    /// The term before it, and after it.
+    pub(super) terms: (u64, u64),
+    pub(super) reason: Reason,
+}
+
+/// Why a member did not see the cluster work. Later variants say more about the cause.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Reason {
+    /// Writes waited on this member, and it applied none.
+    Waiting,
+    /// Like `Waiting`, and no other member can have committed one: this one was the leader, or the disks were full.
+    Stuck,
+    NoLeader,
+    NoQuorum {
+        unreachable: Vec<String>,
+    },
+    /// Its process was paused.
+    Frozen,
+    /// It was not running.
+    Stopped {
+        was_shutdown: bool,
+        /// False if the clocks cannot tell for how long.
+        is_timed: bool,
+    },
+}
+
+impl Reason {
+    /// Returns the reason of a member that was running.
+    pub(super) fn from_cause(cause: &OutageCause) -> Self {
+        match cause {
+            OutageCause::NoLeader => Self::NoLeader,
+            OutageCause::NoQuorum { unreachable } if !unreachable.is_empty() => Self::NoQuorum {
+                unreachable: unreachable.clone(),
+            },
+            OutageCause::NoQuorum { .. } | OutageCause::AllStopped { .. } => Self::Waiting,
+        }
+    }
+
+    /// Returns what this says about the cluster.
+    pub(super) fn to_cause(&self) -> OutageCause {
+        match self {
+            Self::NoLeader => OutageCause::NoLeader,
+            Self::NoQuorum { unreachable } => OutageCause::NoQuorum {
+                unreachable: unreachable.clone(),
+            },
+            Self::Waiting | Self::Stuck | Self::Frozen | Self::Stopped { .. } => UNKNOWN,
+        }
+    }
+
+    pub(super) const fn is_stop(&self) -> bool {
+        matches!(self, Self::Stopped { .. })
+    }
+
+    pub(super) const fn is_absence(&self) -> bool {
+        matches!(self, Self::Stopped { .. } | Self::Frozen)
+    }
+
+    pub(super) const fn is_crash(&self) -> bool {
+        matches!(
+            self,
+            Self::Stopped {
+                was_shutdown: false,
+                ..
+            }
+        )
+    }
+
+    pub(super) const fn is_untimed(&self) -> bool {
+        matches!(
+            self,
+            Self::Stopped {
+                is_timed: false,
+                ..
+            }
+        )
+    }
+}
+
+/// A period in which the cluster did not work. It is stored as JSON in the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pause {
     /// Start, duration and cause.
@@ -35,22 +135,29 @@ pub struct Pause {
     pub term: Option<u64>,
     /// True if it was hardly longer than a failover. It then explains an election, but does not count as an outage.
     pub is_brief: bool,
-    /// True if the member was not running all the time, so that the duration rests on wall clocks.
+    /// True if no witness was running at its start, so that the duration rests on wall clocks.
     pub(crate) was_stopped: bool,
 }
 
 impl Pause {
-    /// Returns `true` if it has ended, and only the return of commits has ended it, not an election.
-    pub(super) fn is_stall(&self) -> bool {
-        self.term.is_none()
-            && matches!(self.outage.cause, OutageCause::NoQuorum { .. })
-            && !self.outage.is_ongoing
+    /// Returns `true` if it continues, and no member can tell why.
+    #[must_use]
+    pub fn is_unexplained(&self) -> bool {
+        self.outage.is_ongoing && !self.outage.is_unconfirmed && self.outage.cause == UNKNOWN
+    }
+
+    /// Moves the end of a stop of all members to `end`, if the clocks have been corrected since it was recorded.
+    pub fn correct_end(&mut self, end: Timestamp) {
+        let end_ms = end.unsigned_ms();
+        if self.was_stopped && self.end_unix_ms.abs_diff(end_ms) >= OUTAGE_MIN_MS {
+            self.end_unix_ms = end_ms;
+            self.outage.duration_ms = end_ms.checked_sub(self.outage.start_unix_ms);
+        }
     }
 
     /// Returns a number that is the same on all members, and differs between the ended pauses of a cluster.
     #[must_use]
     pub fn id(&self) -> u64 {
-        // Only the leader records a pause without an election, and the others copy it, so it has only one start.
         self.term.unwrap_or(self.outage.start_unix_ms)
     }
 
@@ -72,28 +179,4 @@ impl Pause {
             };
         }
     }
-}
-
-/// Start and end, in Unix milliseconds of the cluster time.
-pub(super) type Period = (u64, u64);
-
-/// What a voter reports about writes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct WriteRecord {
-    pub(super) voters: usize,
-    /// From the start of the member until this report.
-    pub(super) running: Period,
-    /// Periods in which it applied no write, oldest first. The last one has no end.
-    pub(super) quiet: Vec<Period>,
-    pub(super) waits: Vec<WaitRecord>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct WaitRecord {
-    pub(super) period: Period,
-    /// True if a failure of only this member cannot explain it.
-    pub(super) is_shared: bool,
-    /// Names of the voters that were not online, if the quorum was missing for at least half of it.
-    #[serde(default)]
-    pub(super) offline: Vec<String>,
 }

@@ -1,55 +1,33 @@
-//! Turns one member's observations into its journal.
+//! Turns one member's observations into its gaps, and into the downtime of the hosts.
 //!
-//! **A pause lasts from the last moment at which this member saw the cluster work until it knows that the cluster works again.**
-//! That can only overstate an outage, and `merge` relies on it. The cases differ in how the member knows those two moments:
-//!
-//! | Moment | The member was | It uses |
-//! |---|---|---|
-//! | start | running | its last good observation, or the loss of the majority if that was earlier |
-//! | start | frozen | its last observation, because it has seen nothing since |
-//! | start | stopped | the status that its previous run has saved; after a crash, the last trace of that run |
-//! | end | notified of an election | the time of that election |
-//! | end | leader throughout | two good observations in a row; a follower records no such pause, because only it may have been away |
-//!
-//! A new leader reports how long it was without one. If that is shorter, the cluster has worked without this member, so the
-//! leader's measurement replaces the member's own.
+//! Each observation judges the time since the previous one. If there is none for a while, the process was frozen, and
+//! before the first it was stopped: since its shutdown, or after a crash since its last trace on disk.
 
 use std::time::Duration;
 
-use kvorum_admin_api::availability::{Outage, OutageCause};
+use kvorum_admin_api::availability::{HostAvailability, OutageCause};
 use kvorum_storage::SlotData;
 use kvorum_types::Timestamp;
 
-use super::journal::{Journal, Status};
-use super::observation::{ClusterView, Election, Moment};
-use super::record::{AvailabilityRecord, Pause, UNSEEN};
-use super::stalls::WriteObserver;
+use super::journal::{GAPS_MAX, Journal, Status};
+use super::observation::{ClusterView, Moment, WriteCounts};
+use super::record::{AvailabilityRecord, Gap, OPEN, OUTAGE_MIN_MS, Pause, Reason, UNSAVED_MAX_MS};
 
-/// A pause counts as an outage from this duration.
-pub(super) const OUTAGE_MIN: Duration = Duration::from_secs(5);
-/// Number of election timeouts for which a leader may outlast its quorum.
-const STEP_DOWN_TIMEOUTS: u32 = 2;
-/// Time by which a pause may start early, because the cluster is observed only once per second.
-const SAMPLING_ERROR: Duration = Duration::from_secs(2);
+/// Longest time between two observations of a process that is running, in milliseconds.
+const FROZEN_MS: u64 = 2500;
+/// Time for which an outdated view can show a working cluster, as after a freeze, in milliseconds. Without a commit, so
+/// short a time between two gaps belongs to them.
+const UNPROVEN_MS: u64 = 2500;
 /// A host counts as down once it has been offline for this long. Connecting to a healthy one takes less.
 const DOWNTIME_MIN: Duration = Duration::from_secs(3);
-/// Longest time that a member runs without a trace in the history file: the save interval of an idle member, and the
-/// delay of the page cache.
-pub(super) const UNSAVED_MAX: Duration = Duration::from_secs(128 + 35);
 /// A larger change of the wall clock against the monotonic one is a step.
 const CLOCK_STEP_MIN: Duration = Duration::from_secs(2);
 /// Uptime until which a step is taken for the correction of a clock that was wrong at boot.
 const CLOCK_SYNC_WINDOW: Duration = Duration::from_secs(600);
 
-const CRASH: OutageCause = OutageCause::AllStopped {
-    was_shutdown: false,
-};
-
 /// Traces that the previous run has left outside the journal. Their times are by this host's clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PreviousRun {
-    /// Term of the last recorded election, 0 for none.
-    pub(crate) term: u64,
     /// Time of the last point of the metrics history.
     pub(crate) last_sample: Timestamp,
     /// Time of the last write to the Raft log.
@@ -57,210 +35,289 @@ pub(crate) struct PreviousRun {
 }
 
 impl PreviousRun {
-    /// Converts the traces to cluster time, given the clock offset of that run. The offset may differ after a boot.
-    fn in_cluster_time(self, offset_ms: i64) -> Self {
-        let convert =
-            |time: Timestamp| Timestamp::from_unix_ms(time.unix_ms().saturating_add(offset_ms));
-        Self {
-            term: self.term,
-            last_sample: convert(self.last_sample),
-            last_log_write: self.last_log_write.map(convert),
-        }
+    /// Returns the last moment, in cluster time, at which the run that has left this status is known to have existed.
+    fn last_trace(self, status: &Status) -> Timestamp {
+        // The offset of this host's clock may differ after a boot.
+        let convert = |time: Timestamp| {
+            Timestamp::from_unix_ms(time.unix_ms().saturating_add(status.clock_offset_ms))
+        };
+        let saved = status.worked.max(convert(self.last_sample));
+
+        // A later change of the log is not that run's. The files may have been copied or repaired.
+        let is_own = |write: &Timestamp| millis(write.since(saved)) <= UNSAVED_MAX_MS;
+        let written = self.last_log_write.map(convert).filter(is_own);
+        written.map_or(saved, |written| written.max(saved))
     }
 }
 
-/// Whether this member sees the cluster work. Times are uptimes.
-#[derive(Debug)]
-enum Phase {
-    /// It has no record of that.
-    New,
-    /// It has, without interruption, from `since` to `until`.
-    Working {
-        since: Duration,
-        until: Duration,
-    },
-    Paused(Gap),
-    /// It is shutting down, and records nothing more.
-    Stopped,
-}
-
-/// A pause that has not ended.
-#[derive(Debug)]
-struct Gap {
-    /// Uptime at which the cluster last worked; `None` if that was in an earlier run, as the journal's status describes.
-    start: Option<Duration>,
-    /// What began it.
-    cause: OutageCause,
-    /// What the last observation showed; `None` if the cluster seemed to work.
-    obstacle: Option<OutageCause>,
-}
-
-/// A pause across a restart, whose duration changes if the clock is corrected.
-#[derive(Debug)]
-struct Provisional {
+/// End of the previous run.
+#[derive(Clone, Copy, Debug)]
+struct Stop {
+    time: Timestamp,
+    is_time_known: bool,
     term: u64,
-    /// Status that the previous run has left.
-    before: Status,
-    /// Uptime at which the pause was recorded, and the age of the election then.
-    recorded: Duration,
-    age: Duration,
+    was_shutdown: bool,
 }
 
-/// Availability as one member sees it.
-#[derive(Debug)]
+/// What the next observation is compared with.
+#[derive(Clone, Copy, Debug)]
+struct Observed {
+    uptime_ms: u64,
+    term: u64,
+    writes: WriteCounts,
+    offline_hosts: usize,
+    /// Cluster time at uptime 0, which changes when the clock is stepped.
+    started: Timestamp,
+}
+
+/// Availability as one member sees it. Milliseconds are uptimes.
+#[derive(Debug, Default)]
 pub(crate) struct Tracker {
     journal: Journal,
     /// The journal as of the last call of `take_changes`.
     saved: Journal,
-    phase: Phase,
-    /// Term of the last election that this member has learned of.
-    term: u64,
-    election_timeout: Duration,
-    /// Cluster time at uptime 0, which changes when the clock is stepped.
-    started: Option<Timestamp>,
-    provisional: Option<Provisional>,
-    /// End of the previous run, if no other member may have recorded it because there was no quorum.
-    unseen_stop: Option<Timestamp>,
-    writes: WriteObserver,
+    stop: Option<Stop>,
+    /// True until the stop is recorded as downtime, if this member had no quorum then, so that no other may have seen it.
+    is_stop_unseen: bool,
+    /// Gaps of earlier runs, in cluster time.
+    earlier: Vec<Gap>,
+    /// Gaps of this run. They are in uptimes, so that they follow a correction of the clock.
+    current: Vec<Gap>,
+    last: Option<Observed>,
+    /// True if the last observation has extended a gap.
+    is_in_gap: bool,
+    /// Start of the latest series of adjoining gaps.
+    series_start_ms: u64,
+    /// No new gap reaches back beyond this.
+    floor_ms: u64,
+    /// End of the latest series that may belong to an outage which is not recorded yet.
+    unsettled_ms: Option<u64>,
+    /// When this run first saw the cluster work, and in which term.
+    resumed: Option<(u64, u64)>,
+    /// True from the first start of a member until it has taken over the records of the hosts.
+    is_new: bool,
+    is_shut_down: bool,
 }
 
 impl Tracker {
     /// Continues the journal in `slots`.
     pub(crate) fn open(slots: &[SlotData], previous: PreviousRun) -> Self {
         let saved = Journal::decode(slots);
-        let mut journal = saved.clone();
-
-        // A crash can come between the writes of an election and of the status, which is then outdated.
-        journal.status.take_if(|status| status.term < previous.term);
-
-        let offset_ms = journal
-            .status
-            .as_ref()
-            .map_or(0, |status| status.clock_offset_ms);
-        let previous = previous.in_cluster_time(offset_ms);
-
-        let mut phase = Phase::New;
-        let mut unseen_stop = None;
-        let mut stopped = previous.last_sample;
-        if let Some(status) = &mut journal.status {
-            match status.cause {
-                None => status.worked = last_trace(status.worked, previous),
-                Some(OutageCause::AllStopped { .. }) => {}
-                Some(_) => unseen_stop = Some(stopped.max(status.worked)),
-            }
-
-            stopped = status.worked;
-            phase = Phase::Paused(Gap {
-                start: None,
-                cause: status.cause.get_or_insert(CRASH).clone(),
-                obstacle: Some(OutageCause::NoLeader),
-            });
-        }
-        journal.end_downtimes(|_| true, stopped);
-
-        Self {
-            term: journal.status.as_ref().map_or(0, |status| status.term),
-            journal,
+        let mut tracker = Self {
+            journal: saved.clone(),
+            earlier: saved.gaps.clone(),
+            is_new: saved.status.is_none(),
             saved,
-            phase,
-            election_timeout: Duration::ZERO,
-            started: None,
-            provisional: None,
-            writes: WriteObserver::default(),
-            unseen_stop,
+            ..Self::default()
+        };
+
+        if let Some(status) = tracker.journal.status.clone() {
+            tracker.end_previous_run(&status, previous);
         }
+        tracker
+    }
+
+    fn end_previous_run(&mut self, status: &Status, previous: PreviousRun) {
+        let time = match &status.cause {
+            Some(OutageCause::AllStopped { .. }) => status.worked,
+            _ => previous.last_trace(status),
+        };
+        let (worked_ms, stop_ms) = (status.worked.unsigned_ms(), time.unsigned_ms());
+
+        // A gap that was open has lasted until the stop.
+        let open = self
+            .earlier
+            .last_mut()
+            .filter(|gap| gap.end_ms >= worked_ms);
+        match (&status.cause, open) {
+            (None, _) | (Some(OutageCause::AllStopped { .. }), None) => {}
+            (Some(_), Some(gap)) => {
+                gap.end_ms = gap.end_ms.max(stop_ms);
+                self.is_stop_unseen = true;
+            }
+            (Some(cause), None) => {
+                self.earlier.push(Gap {
+                    start_ms: worked_ms,
+                    end_ms: stop_ms,
+                    terms: (status.term, status.term),
+                    reason: Reason::from_cause(cause),
+                });
+                self.is_stop_unseen = true;
+            }
+        }
+
+        self.journal.end_downtimes(|_| true, time);
+        self.stop = Some(Stop {
+            time,
+            is_time_known: status.is_time_known,
+            term: status.term,
+            was_shutdown: status.cause.as_ref().is_some_and(OutageCause::is_shutdown),
+        });
     }
 
     /// Records what this member sees. Call it every second.
     pub(crate) fn observe(&mut self, view: &ClusterView, now: Moment) {
-        self.writes.observe(view, now.uptime);
-        self.election_timeout = view.election_timeout;
-        let has_stepped = self.follow_clock(now);
-        if let Some(name) = view.own_name()
-            && let Some(stopped) = self.unseen_stop.take()
+        if self.is_shut_down {
+            return;
+        }
+
+        let seen = Observed {
+            uptime_ms: millis(now.uptime),
+            term: view.term,
+            writes: view.writes,
+            offline_hosts: view
+                .hosts
+                .iter()
+                .filter(|host| host.offline_for.is_some())
+                .count(),
+            started: now.time_at(Duration::ZERO),
+        };
+        let last = self.last.replace(seen);
+        let before = last.unwrap_or(seen);
+        if last.is_none() {
+            self.begin_run(seen);
+        }
+        self.record_unseen_stop(view, seen.started);
+
+        let was_stuck = self.is_in_gap
+            && self
+                .current
+                .last()
+                .is_some_and(|gap| gap.reason == Reason::Stuck);
+        let obstacle = if seen.uptime_ms.saturating_sub(before.uptime_ms) > FROZEN_MS {
+            Some(Reason::Frozen)
+        } else {
+            view.obstacle(&before.writes, was_stuck)
+        };
+        match obstacle {
+            // A member that has never seen the cluster work misses nothing.
+            Some(_) if self.journal.status.is_none() => return,
+            Some(reason) => self.extend_gap(reason, view, before, seen),
+            None => self.record_work(view, before, seen, now),
+        }
+
+        let has_stepped = before.started.distance(seen.started) >= CLOCK_STEP_MIN;
+        if has_stepped {
+            self.unsettled_ms = Some(seen.uptime_ms);
+        }
+
+        // If this member crashes next, it must not seem to have stopped together with a host that it has outlived.
+        let has_host_changed = before.offline_hosts != seen.offline_hosts && !self.is_in_gap;
+        self.update_status(now, last.is_none() || has_stepped || has_host_changed);
+    }
+
+    fn begin_run(&mut self, first: Observed) {
+        self.floor_ms = first.uptime_ms;
+        if let Some(mut gap) = self.stop_gap() {
+            gap.end_ms = first.uptime_ms;
+            gap.terms.1 = first.term;
+            self.current.push(gap);
+            self.unsettled_ms = Some(first.uptime_ms);
+        }
+    }
+
+    /// Returns the gap before the first observation. `gaps` supplies its start.
+    fn stop_gap(&self) -> Option<Gap> {
+        self.stop.map(|stop| Gap {
+            start_ms: 0,
+            end_ms: 0,
+            terms: (stop.term, stop.term),
+            reason: Reason::Stopped {
+                was_shutdown: stop.was_shutdown,
+                is_timed: true,
+            },
+        })
+    }
+
+    fn record_unseen_stop(&mut self, view: &ClusterView, started: Timestamp) {
+        if let Some((name, stop)) = view.own_name().zip(self.stop)
+            && std::mem::take(&mut self.is_stop_unseen)
         {
-            let started = now.time_at(Duration::ZERO);
-            self.journal.begin_downtime(name, stopped);
+            self.journal.begin_downtime(name, stop.time);
             self.journal.end_downtimes(|host| host == name, started);
         }
+    }
 
-        let obstacle = view.obstacle();
-        match self.phase {
-            Phase::New | Phase::Stopped => return,
-            Phase::Working { since, until } => {
-                self.observe_while_working(view, obstacle, (since, until), now);
+    fn extend_gap(&mut self, reason: Reason, view: &ClusterView, before: Observed, seen: Observed) {
+        let mut start_ms = before.uptime_ms;
+        if matches!(reason, Reason::NoQuorum { .. }) {
+            let lost_for_ms = millis(view.majority_lost_for().unwrap_or_default());
+            let lost_ms = seen.uptime_ms.saturating_sub(lost_for_ms);
+            start_ms = start_ms.min(lost_ms.max(self.floor_ms));
+        }
+
+        let adjoins = |end_ms: &u64| *end_ms >= self.floor_ms && end_ms + UNPROVEN_MS >= start_ms;
+        let last_end_ms = self.current.last().map(|last| last.end_ms).filter(adjoins);
+        match last_end_ms {
+            Some(end_ms) => {
+                start_ms = start_ms.min(end_ms);
+                self.series_start_ms = self.series_start_ms.min(start_ms);
             }
-            Phase::Paused(_) => self.observe_while_paused(view, obstacle, now),
+            None => self.series_start_ms = start_ms,
         }
 
-        self.update_status(now, has_stepped);
+        // Peers seem to have been offline during a freeze, which is not their fault.
+        if reason == Reason::Frozen {
+            self.floor_ms = seen.uptime_ms;
+        }
+
+        match self.current.last_mut() {
+            Some(last) if last_end_ms.is_some() && last.reason == reason => {
+                last.end_ms = seen.uptime_ms;
+                last.terms.1 = seen.term;
+            }
+            _ => self.push_gap(Gap {
+                start_ms,
+                end_ms: seen.uptime_ms,
+                terms: (before.term, seen.term),
+                reason,
+            }),
+        }
+
+        self.is_in_gap = true;
+        if self.is_series_long(seen.uptime_ms) {
+            self.unsettled_ms = Some(seen.uptime_ms);
+        }
     }
 
-    fn observe_while_working(
-        &mut self,
-        view: &ClusterView,
-        obstacle: Option<OutageCause>,
-        (since, until): (Duration, Duration),
-        now: Moment,
-    ) {
-        // A process that was frozen has seen nothing in the meantime, and its view is outdated.
-        let was_frozen = now.uptime.saturating_sub(until) >= OUTAGE_MIN;
-        // A new leader is known a moment before its report, which ends the pause at the time of the election.
-        if obstacle.is_none() && view.term == self.term && !was_frozen {
-            self.phase = Phase::Working {
-                since,
-                until: now.uptime,
-            };
-            self.observe_hosts(view, now.uptime.saturating_sub(since), now.time);
+    /// Returns `true` if the latest series can hold an outage: it is long enough, or began with the stop.
+    const fn is_series_long(&self, end_ms: u64) -> bool {
+        end_ms.saturating_sub(self.series_start_ms) >= OUTAGE_MIN_MS || self.is_restarting()
+    }
+
+    /// Adds a gap. To make space, two others that adjoin become one, or else the oldest after the first is forgotten.
+    fn push_gap(&mut self, gap: Gap) {
+        self.current.push(gap);
+        if self.current.len() <= GAPS_MAX {
             return;
         }
 
-        let (start, cause) = if was_frozen {
-            // If the others could do without it, it does not explain an outage.
-            let is_needed = view.hosts.iter().filter(|host| host.is_voter).count() < 3;
-            let unreachable =
-                Vec::from_iter(view.own_name().filter(|_| is_needed).map(str::to_owned));
-            (until, OutageCause::NoQuorum { unreachable })
+        let removed = self.current.remove(2);
+        let previous = &mut self.current[1];
+        if removed.start_ms <= previous.end_ms {
+            previous.end_ms = removed.end_ms;
+            previous.terms.1 = removed.terms.1;
         } else {
-            let lost_for = view.majority_lost_for().unwrap_or_default();
-            let start = until.min(now.uptime.saturating_sub(lost_for)).max(since);
-            (start, obstacle.clone().unwrap_or(OutageCause::NoLeader))
-        };
-        self.phase = Phase::Paused(Gap {
-            start: Some(start),
-            cause,
-            obstacle: obstacle.or(Some(OutageCause::NoLeader)),
-        });
+            *previous = removed;
+        }
     }
 
-    fn observe_while_paused(
-        &mut self,
-        view: &ClusterView,
-        obstacle: Option<OutageCause>,
-        now: Moment,
-    ) {
-        let Phase::Paused(gap) = &mut self.phase else {
-            return;
-        };
-
-        // The leader is often lost a moment before the connections are.
-        if let (OutageCause::NoLeader, Some(obstacle)) = (&gap.cause, &obstacle) {
-            gap.cause = obstacle.clone();
+    fn record_work(&mut self, view: &ClusterView, before: Observed, seen: Observed, now: Moment) {
+        if std::mem::take(&mut self.is_in_gap)
+            && let Some(last) = self.current.last_mut()
+        {
+            last.terms.1 = seen.term;
         }
 
-        // A leader that was cut off seems to have a quorum until it learns of its successor, so one observation is not enough.
-        let has_resumed = obstacle.is_none() && gap.obstacle.is_none() && view.term == self.term;
-        gap.obstacle = obstacle;
-        if !has_resumed {
-            return;
+        let has_committed = seen.writes.committed_index != before.writes.committed_index;
+        if has_committed || seen.writes.applied != before.writes.applied {
+            self.floor_ms = seen.uptime_ms;
         }
 
-        // There was no election. If this member is a follower, the cluster may have worked without it.
-        let pause = self.pause(now, Duration::ZERO);
-        if let Some(pause) = pause.filter(|pause| view.is_leader && !pause.is_brief) {
-            self.journal.add_pause(pause);
-        }
-        self.resume(now);
+        let (resumed_ms, _) = *self.resumed.get_or_insert((seen.uptime_ms, seen.term));
+        let since_ms = self.current.last().map_or(resumed_ms, |last| last.end_ms);
+        let working_for = Duration::from_millis(seen.uptime_ms.saturating_sub(since_ms));
+        self.observe_hosts(view, working_for, now.time);
     }
 
     /// Records which hosts are down. Only a member with a quorum can tell: one without may itself be cut off.
@@ -280,189 +337,134 @@ impl Tracker {
         }
     }
 
-    /// Records the report of a leader, which ends any pause. Returns the pause unless this was an ordinary failover.
-    pub(crate) fn record_election(&mut self, election: Election, now: Moment) -> Option<Pause> {
-        if matches!(self.phase, Phase::Stopped) {
-            return None;
-        }
-
-        // After a restart, the leader reports its election again.
-        let pause = self
-            .pause_before(election, now)
-            .filter(|_| election.term != self.term);
-        if let Some(pause) = &pause {
-            self.journal.add_pause(pause.clone());
-            if pause.was_stopped && election.leaderless.is_none() {
-                self.provisional = self.journal.status.clone().map(|before| Provisional {
-                    term: election.term,
-                    before,
-                    recorded: now.uptime,
-                    age: election.age,
-                });
-            }
-        }
-
-        self.term = election.term;
-        self.resume(now);
-        self.update_status(now, false);
-        pause
-    }
-
-    /// Returns the pause before an election, limited by what the leader has seen.
-    fn pause_before(&self, election: Election, now: Moment) -> Option<Pause> {
-        let mut pause = Pause {
-            term: Some(election.term),
-            ..self.pause(now, election.age)?
-        };
-        let Some(leaderless) = election.leaderless else {
-            return Some(pause);
-        };
-
-        // A leader that has watched its quorum disappear knows when the commits stopped. Its successor may not: if it was
-        // frozen, it takes the heartbeats that have waited in its socket for recent ones.
-        let has_seen_loss = matches!(
-            &pause.outage.cause,
-            OutageCause::NoQuorum { unreachable } if !unreachable.is_empty()
-        );
-        // Over a long partition, the drift between the two clocks would look like a pause.
-        let is_recent = election.age < OUTAGE_MIN;
-        let is_measured = has_seen_loss && is_recent && !pause.was_stopped;
-        if election.succeeds_self && is_measured && !pause.is_brief {
-            return Some(pause);
-        }
-
-        let limit = leaderless + self.election_timeout * STEP_DOWN_TIMEOUTS;
-        if election.has_cause && limit < OUTAGE_MIN {
-            return None;
-        }
-
-        // A member that had left earlier, or was not running, has not seen what the leader has.
-        let outage = &mut pause.outage;
-        let is_all_stopped = matches!(outage.cause, OutageCause::AllStopped { .. });
-        let limit_ms = millis(limit + SAMPLING_ERROR);
-        if is_all_stopped || outage.duration_ms.is_none_or(|ms| ms > limit_ms) {
-            outage.start_unix_ms = pause.end_unix_ms.saturating_sub(millis(leaderless));
-            outage.duration_ms = Some(millis(leaderless));
-            outage.is_upper_bound = false;
-            outage.cause = UNSEEN;
-            pause.is_brief = leaderless < OUTAGE_MIN;
-        }
-        Some(pause)
-    }
-
-    /// Returns the pause from the last moment at which the cluster worked until `age` before now.
-    fn pause(&self, now: Moment, age: Duration) -> Option<Pause> {
-        let (last_worked, cause) = match &self.phase {
-            Phase::Working { until, .. } => (Some(*until), OutageCause::NoLeader),
-            Phase::Paused(gap) => (gap.start, gap.cause.clone()),
-            Phase::New | Phase::Stopped => return None,
-        };
-
-        let end = now.time - age;
-        let (start, duration) = match last_worked {
-            Some(uptime) => {
-                let duration = now.uptime.saturating_sub(uptime).saturating_sub(age);
-                (end - duration, Some(duration))
-            }
-            None => {
-                let before = self.journal.status.as_ref()?;
-                (before.worked, duration_across_restart(before, now, end))
-            }
-        };
-
-        let is_all_stopped = matches!(cause, OutageCause::AllStopped { .. });
-        Some(Pause {
-            end_unix_ms: end.unsigned_ms(),
-            term: None,
-            is_brief: !is_all_stopped && duration.is_some_and(|time| time < OUTAGE_MIN),
-            was_stopped: last_worked.is_none(),
-            outage: Outage {
-                start_unix_ms: start.unsigned_ms(),
-                duration_ms: duration.map(millis),
-                is_upper_bound: cause == CRASH,
-                is_ongoing: false,
-                is_unconfirmed: false,
-                cause,
-            },
-        })
-    }
-
     /// Records that this member is being shut down.
     pub(crate) fn record_shutdown(&mut self, now: Moment) {
-        let worked = match self.phase {
-            Phase::Working { .. } => Some(now.uptime),
-            // Of members that are shut down together, the last ones lose their quorum first.
-            Phase::Paused(Gap {
-                start: Some(start), ..
-            }) if !is_outage(start, now) => Some(start),
-            _ => None,
-        };
-
-        match worked {
-            Some(worked) => {
-                let cause = OutageCause::AllStopped { was_shutdown: true };
-                self.journal.status = Some(self.status(worked, Some(cause), now));
-            }
-            None => self.update_status(now, false),
+        self.is_shut_down = true;
+        if self.last.is_none() || self.journal.status.is_none() {
+            return;
         }
-        self.phase = Phase::Stopped;
+
+        if let Some(last) = self.current.last_mut().filter(|_| self.is_in_gap) {
+            last.end_ms = millis(now.uptime);
+            self.unsettled_ms = Some(last.end_ms);
+        }
+
+        let cause = OutageCause::AllStopped { was_shutdown: true };
+        self.save(self.status(now.uptime, Some(cause), now), now);
     }
 
     /// Returns what this member reports to the others.
     pub(crate) fn record(&self, now: Moment) -> AvailabilityRecord {
-        let mut pauses = self.journal.pauses().to_vec();
-        pauses.extend(self.ongoing(now));
+        let mut gaps = self.gaps(now);
+        if let Some(last) = gaps
+            .last_mut()
+            .filter(|_| self.is_in_gap || self.last.is_none())
+        {
+            last.end_ms = OPEN;
+        }
+
+        // After a freeze, a query can come before the next observation.
+        let is_late =
+            |last: &Observed| millis(now.uptime).saturating_sub(last.uptime_ms) > FROZEN_MS;
+        gaps.extend(self.last.filter(is_late).map(|last| {
+            Gap {
+                start_ms: now
+                    .time_at(Duration::from_millis(last.uptime_ms))
+                    .unsigned_ms(),
+                end_ms: OPEN,
+                terms: (last.term, last.term),
+                reason: Reason::Frozen,
+            }
+        }));
 
         AvailabilityRecord {
             since_unix_ms: self.journal.since().map(Timestamp::unsigned_ms),
-            is_working: match &self.phase {
-                Phase::Working { .. } => true,
-                Phase::Paused(gap) => gap.obstacle.is_none(),
-                Phase::New | Phase::Stopped => false,
-            },
-            pauses,
+            now_unix_ms: Some(now.time.unsigned_ms()),
+            is_working: self.resumed.is_some() && !self.is_in_gap,
+            gaps,
+            pauses: self.journal.pauses().to_vec(),
             hosts: self.journal.hosts(),
-            writes: self.writes.record(now),
         }
     }
 
-    /// Returns the current pause, once it is too long for a failover or for the start of this member.
-    fn ongoing(&self, now: Moment) -> Option<Pause> {
-        let Phase::Paused(gap) = &self.phase else {
-            return None;
+    /// Returns all gaps in cluster time, oldest first.
+    fn gaps(&self, now: Moment) -> Vec<Gap> {
+        let unix_ms = |uptime_ms| now.time_at(Duration::from_millis(uptime_ms)).unsigned_ms();
+        let started = now.time_at(Duration::ZERO);
+        let convert = |mut gap: Gap| {
+            gap.start_ms = unix_ms(gap.start_ms);
+            gap.end_ms = unix_ms(gap.end_ms);
+            if let (Reason::Stopped { is_timed, .. }, Some(stop)) = (&mut gap.reason, self.stop) {
+                let has_moved_back = stop.time.since(started) >= CLOCK_STEP_MIN;
+                *is_timed = stop.is_time_known && now.is_time_known && !has_moved_back;
+                let start = if *is_timed {
+                    stop.time.min(started)
+                } else {
+                    stop.time
+                };
+                gap.start_ms = start.unsigned_ms();
+            }
+            gap
         };
-        if !is_outage(gap.start.unwrap_or_default(), now) {
-            return None;
+
+        let unobserved = self.stop_gap().filter(|_| self.last.is_none());
+        let current = self.current.iter().cloned().chain(unobserved);
+        self.earlier
+            .iter()
+            .cloned()
+            .chain(current.map(convert))
+            .collect()
+    }
+
+    /// Drops the gaps that have ended by `until`, because the outages in them are among the `recorded` ones.
+    pub(crate) fn settle(&mut self, recorded: &[Pause], until: Timestamp, now: Moment) {
+        self.journal.set_pauses(recorded, until);
+
+        let until_ms = millis(now.uptime.saturating_sub(now.time.since(until)));
+        if self.last.is_none() || self.is_shut_down || until_ms == 0 {
+            return;
         }
 
-        let mut pause = self.pause(now, Duration::ZERO)?;
-        pause.outage.is_ongoing = true;
-        pause.outage.cause = gap.obstacle.clone()?;
-        // The others may have continued after this member had stopped.
-        pause.outage.is_upper_bound = pause.was_stopped;
-        Some(pause)
+        self.current.retain(|gap| gap.end_ms > until_ms);
+        if !self.current.iter().any(|gap| gap.reason.is_stop()) {
+            self.earlier.clear();
+        }
+        self.floor_ms = self.floor_ms.max(until_ms);
+
+        if self
+            .unsettled_ms
+            .take_if(|end_ms| *end_ms <= until_ms)
+            .is_some()
+        {
+            self.journal.gaps.clear();
+        }
     }
 
-    /// Adds the pauses that this member has not recorded itself.
-    pub(crate) fn adopt(&mut self, pauses: Vec<Pause>) {
-        pauses
-            .into_iter()
-            .for_each(|pause| self.journal.adopt_pause(pause));
+    /// Lets a new member take over what the others know about the hosts, once.
+    pub(crate) fn inherit(&mut self, hosts: &[HostAvailability]) {
+        if self.resumed.is_some() && std::mem::take(&mut self.is_new) {
+            self.journal.adopt_hosts(hosts);
+        }
     }
 
-    /// Returns a number that changes whenever this member has seen something that may be an outage.
+    /// Returns a number that changes whenever this member has seen something that may be an outage; 0 if it has not.
     pub(crate) fn version(&self) -> u64 {
-        let resumed = match self.phase {
-            Phase::Working { since, .. } => since,
-            _ => Duration::ZERO,
-        };
-        millis(resumed + self.writes.last_wait()) + self.journal.pauses().len() as u64
+        let is_due = self.is_new && self.resumed.is_some();
+        self.unsettled_ms.map_or(u64::from(is_due), |ms| ms.max(1))
     }
 
-    /// Returns the end of the last pause.
-    pub(crate) fn last_resumption(&self) -> Option<Timestamp> {
-        let last = self.journal.pauses().last();
-        last.map(|pause| Timestamp::from_unsigned_ms(pause.end_unix_ms))
+    /// Returns `true` if this member has been restarted, and has not seen the cluster work since.
+    pub(crate) const fn is_restarting(&self) -> bool {
+        self.stop.is_some() && self.resumed.is_none()
+    }
+
+    /// Returns the term in which this run first saw the cluster work, and when that was by the present clock. A host
+    /// without a hardware clock often serves before NTP has set its time. `None` once a step would have another reason.
+    pub(crate) fn resumption(&self, now: Moment) -> Option<(u64, Timestamp)> {
+        let (uptime_ms, term) = self.resumed?;
+        let is_known = self.stop?.is_time_known && now.is_time_known;
+        let time = now.time_at(Duration::from_millis(uptime_ms));
+        (is_known && now.uptime < CLOCK_SYNC_WINDOW).then_some((term, time))
     }
 
     /// Returns all slots of the journal if it has changed since the last call.
@@ -475,23 +477,15 @@ impl Tracker {
         Some(self.journal.encode())
     }
 
-    fn resume(&mut self, now: Moment) {
-        self.phase = Phase::Working {
-            since: now.uptime,
-            until: now.uptime,
-        };
-    }
-
-    /// Brings the status up to date. Its time alone is no reason for a disk write, unless the clock `has_stepped`.
-    fn update_status(&mut self, now: Moment, has_stepped: bool) {
-        let status = match &self.phase {
-            Phase::Working { until, .. } => self.status(*until, None, now),
-            Phase::Paused(Gap {
-                start: Some(start),
-                cause,
-                ..
-            }) if is_outage(*start, now) => self.status(*start, Some(cause.clone()), now),
-            _ => return,
+    /// Brings the status up to date. Its time alone is no reason for a disk write, and neither is a short gap.
+    fn update_status(&mut self, now: Moment, is_due: bool) {
+        let status = match self.current.last().filter(|_| self.is_in_gap) {
+            None => self.status(now.uptime, None, now),
+            Some(last) if self.is_series_long(last.end_ms) => {
+                let start = Duration::from_millis(self.series_start_ms);
+                self.status(start, Some(last.reason.to_cause()), now)
+            }
+            Some(_) => return,
         };
 
         // Without a quorum, this member cannot tell when a host returns.
@@ -502,67 +496,33 @@ impl Tracker {
         let is_current = self.journal.status.as_ref().is_some_and(|saved| {
             let drift_ms = saved.clock_offset_ms.abs_diff(status.clock_offset_ms);
             Duration::from_millis(drift_ms) < CLOCK_STEP_MIN
-                && (saved.term, saved.is_time_known, &saved.cause)
-                    == (status.term, status.is_time_known, &status.cause)
+                && saved.is_time_known == status.is_time_known
+                && saved.cause.is_some() == status.cause.is_some()
+                && (saved.term == status.term || status.cause.is_some())
         });
-        if has_stepped || !is_current {
-            self.journal.status = Some(status);
+        if is_due || !is_current {
+            self.save(status, now);
         }
+    }
+
+    fn save(&mut self, status: Status, now: Moment) {
+        let mut gaps = self.gaps(now);
+        let kept = self.unsettled_ms.map_or(0, |_| GAPS_MAX);
+        gaps.drain(..gaps.len().saturating_sub(kept));
+
+        self.journal.gaps = gaps;
+        self.journal.status = Some(status);
     }
 
     fn status(&self, worked: Duration, cause: Option<OutageCause>, now: Moment) -> Status {
         Status {
-            term: self.term,
+            term: self.last.map_or(0, |last| last.term),
             worked: now.time_at(worked),
             is_time_known: now.is_time_known,
             clock_offset_ms: now.clock_offset_ms,
             cause,
         }
     }
-
-    /// Returns `true` if the clock was stepped. A host without a hardware clock often serves before NTP has set its time,
-    /// so the pause before this run is then measured again.
-    fn follow_clock(&mut self, now: Moment) -> bool {
-        let started = now.time_at(Duration::ZERO);
-        if self.started.get_or_insert(started).distance(started) < CLOCK_STEP_MIN {
-            return false;
-        }
-        self.started = Some(started);
-
-        if now.uptime < CLOCK_SYNC_WINDOW
-            && let Some(provisional) = &self.provisional
-            && let Some(pause) = self.journal.pause_mut(provisional.term)
-        {
-            let end = now.time_at(provisional.recorded) - provisional.age;
-            let duration = duration_across_restart(&provisional.before, now, end);
-            pause.end_unix_ms = end.unsigned_ms();
-            pause.outage.duration_ms = duration.map(millis);
-        }
-        true
-    }
-}
-
-/// Returns `true` if a pause since the uptime `start` is long enough to count as an outage.
-fn is_outage(start: Duration, now: Moment) -> bool {
-    now.uptime.saturating_sub(start) >= OUTAGE_MIN
-}
-
-/// Returns the last moment at which a member that has crashed is known to have run.
-fn last_trace(status_time: Timestamp, previous: PreviousRun) -> Timestamp {
-    let saved = status_time.max(previous.last_sample);
-
-    // A later change of the log is not that run's. The files may have been copied or repaired.
-    let is_own = |write: &Timestamp| write.since(saved) <= UNSAVED_MAX;
-    let written = previous.last_log_write.filter(is_own);
-    written.map_or(saved, |written| written.max(saved))
-}
-
-/// Returns the time from the status of the previous run until `end`; `None` if the clocks cannot tell it.
-fn duration_across_restart(before: &Status, now: Moment, end: Timestamp) -> Option<Duration> {
-    let earliest = end.min(now.time_at(Duration::ZERO));
-    let has_moved_back = before.worked.since(earliest) >= CLOCK_STEP_MIN;
-    let is_known = before.is_time_known && now.is_time_known && !has_moved_back;
-    is_known.then(|| end.since(before.worked))
 }
 
 fn millis(duration: Duration) -> u64 {

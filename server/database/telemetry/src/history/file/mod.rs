@@ -16,7 +16,7 @@ use super::tiers::TIERS;
 
 /// Election slots follow the point slots and are indexed by term.
 pub(super) const FIRST_ELECTION: usize = TIERS[2].end();
-const ELECTIONS: usize = 256;
+pub(super) const ELECTIONS: usize = 256;
 /// The availability journal has the last slots.
 pub(super) const FIRST_JOURNAL: usize = FIRST_ELECTION + ELECTIONS;
 

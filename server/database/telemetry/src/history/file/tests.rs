@@ -10,7 +10,7 @@ use kvorum_types::Timestamp;
 
 use super::*;
 use crate::history::History;
-use crate::history::availability::{Moment, lasting_pauses, merge_availability};
+use crate::history::availability::{Moment, Testimony, find_outages, merge_availability};
 use crate::history::election_slot::{self, RecordedElection};
 
 const FILE: &str = METRICS_HISTORY[0];
@@ -94,10 +94,15 @@ fn content_at(disk: &MemDisk, unix_s: u64) -> Content {
     let with_pressure = points.iter().filter(|point| point.pressure.is_some());
     let with_histogram = points.iter().filter(|point| !point.sync_counts.is_empty());
 
-    let records = [history.availability(now)];
-    let availability = merge_availability(&records, &["data".to_owned()], now.time);
+    let testimony = Testimony {
+        records: vec![("data".to_owned(), history.availability(now))],
+        voters: 1,
+        now: now.time,
+    };
+    let found = find_outages(&testimony, &[]);
+    let pauses = [found.finished, found.pending].concat();
+    let availability = merge_availability(&testimony, pauses.clone(), &["data".to_owned()]);
     let hosts = availability.into_iter().flat_map(|merged| merged.hosts);
-    let pauses = lasting_pauses(&records, false);
     let changes = history.leader_changes(&[]);
 
     Content {
