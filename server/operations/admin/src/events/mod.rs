@@ -2,6 +2,7 @@
 
 mod attempts;
 mod names;
+mod settings;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,8 +41,12 @@ pub async fn timeline(admin: &Admin, is_for_observer: bool) -> Vec<ClusterEvent>
     let console = admin.member.console();
     let names = Names::new(&admin.member);
     let mut deletions = deletions(&console);
+    let mut earlier_values = settings::earlier_values(console.events(u64::MAX));
     events.extend(console.events(u64::MAX).map(|event| {
-        let converted = audit_event(api_event(event), &names, deletions.remove(&event.number));
+        let mut converted = audit_event(api_event(event), &names, deletions.remove(&event.number));
+        converted
+            .detail
+            .extend(earlier_values.remove(&event.number));
         if is_for_observer {
             without_details(converted, event)
         } else {
