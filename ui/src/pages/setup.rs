@@ -8,7 +8,7 @@ use kvorum_settings::CLUSTER_NAME;
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::auth::AuthStatus;
 use kvorum_ui_logic::components::form::sentence;
-use kvorum_ui_logic::pages::setup::parse_code;
+use kvorum_ui_logic::pages::setup::{cluster_name_error, parse_code};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -129,6 +129,14 @@ fn SetupForm(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl In
         }
         if password.get_untracked() != confirmation.get_untracked() {
             failure.set(Some(password_mismatch()));
+            return;
+        }
+        if let Some(message) = cluster_name_error(cluster_name.get_untracked().trim()) {
+            failure.set(Some(ApiError {
+                code: None,
+                message,
+                request_id: None,
+            }));
             return;
         }
 
