@@ -1,13 +1,14 @@
 //! Short lists of the latest changes to keys, and of the latest events.
 
-use kvorum_admin_api::changes::ChangeEntry;
+use kvorum_admin_api::changes::{ChangeEntry, ChangeList};
 use kvorum_admin_api::endpoints;
 use kvorum_admin_api::events::{ClusterEvent, EventKind};
 use kvorum_admin_api::health::Severity;
 use kvorum_admin_api::queries::EventsQuery;
+use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::changes_url::ChangesUrl;
 use kvorum_ui_logic::components::form::sentence;
-use kvorum_ui_logic::pages::keys::changes::{describe_constant, highlights, title};
+use kvorum_ui_logic::pages::keys::changes::{describe_constant, keep_highlights, next_page, title};
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
@@ -19,6 +20,8 @@ use crate::last_response::{self, use_polled_value};
 use crate::pages::keys::{Watched, fetch_changes, follow_changes};
 
 const CHANGES_SHOWN: usize = 5;
+/// A page covers 2,000 to 20,000 changes, and takes a member up to 150 ms.
+const CHANGE_PAGES_MAX: usize = 10;
 const CHANGES_INTERVAL_MS: u64 = 4500;
 const EVENTS_SHOWN: usize = 5;
 const EVENTS_FETCHED: u16 = 100;
@@ -35,8 +38,12 @@ pub(super) fn Activity() -> impl IntoView {
 
 fn recent_changes() -> AnyView {
     let refresh = RwSignal::new(0);
-    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| async {
-        fetch_changes(&ChangesUrl::default(), None).await
+    let known = StoredValue::new(None);
+    let state = use_polled_value(Memo::new(|_| ()), refresh, move |()| async move {
+        let list = fetch_highlights(known.try_get_value().flatten()).await?;
+        // No-op if the component has been unmounted.
+        let _ = known.try_set_value(Some(list.clone()));
+        Ok(list)
     });
     let response = last_response::response(state);
     let watched = Memo::new(move |_| {
@@ -48,8 +55,7 @@ fn recent_changes() -> AnyView {
     });
     follow_changes(watched, refresh, CHANGES_INTERVAL_MS);
 
-    let entries =
-        Memo::new(move |_| highlights(&response.get().unwrap_or_default().entries, CHANGES_SHOWN));
+    let entries = Memo::new(move |_| response.get().unwrap_or_default().entries.clone());
     let constant = Memo::new(move |_| describe_constant(&*response.get()?, b""));
     let constant_row = move || {
         let (name, rate) = constant.get()?;
@@ -67,6 +73,21 @@ fn recent_changes() -> AnyView {
         </Show>
     }
     .into_any()
+}
+
+/// Fetches the latest change of each user, as far as the `known` list lacks it.
+async fn fetch_highlights(known: Option<ChangeList>) -> Result<ChangeList, ApiError> {
+    let url = ChangesUrl::default();
+    let mut list = fetch_changes(&url, None).await?;
+    for _ in 1..CHANGE_PAGES_MAX {
+        let Some(before) = next_page(&list, known.as_ref(), CHANGES_SHOWN) else {
+            break;
+        };
+        list.append(fetch_changes(&url, Some(before)).await?);
+    }
+
+    keep_highlights(&mut list, known, CHANGES_SHOWN);
+    Ok(list)
 }
 
 fn change_row(entry: &ChangeEntry) -> AnyView {

@@ -49,6 +49,38 @@ pub fn highlights(entries: &[ChangeEntry], limit: usize) -> Vec<ChangeEntry> {
         .collect()
 }
 
+/// Returns where the search for the [`highlights`] continues, if older pages may have other users' changes that the `known`
+/// list lacks.
+pub fn next_page(list: &ChangeList, known: Option<&ChangeList>, limit: usize) -> Option<i64> {
+    let mut authors = Vec::new();
+    for entry in &list.entries {
+        if !authors.contains(&&entry.author) {
+            authors.push(&entry.author);
+        }
+    }
+
+    let known_revision = known.map_or(0, |known| known.revision);
+    list.next
+        .filter(|next| authors.len() < limit && *next > known_revision + 1)
+}
+
+/// Adds the `known` changes that the pages of a list no longer reach, because busy keys have filled them, and keeps the
+/// [`highlights`] of both.
+pub fn keep_highlights(list: &mut ChangeList, known: Option<ChangeList>, limit: usize) {
+    let is_new_author = |known: &ChangeEntry| {
+        list.entries
+            .iter()
+            .all(|entry| entry.author != known.author)
+    };
+    let mut older = known.map(|known| known.entries).unwrap_or_default();
+    older.retain(|known| known.last_revision <= list.revision && is_new_author(known));
+
+    list.entries.append(&mut older);
+    list.entries
+        .sort_by_key(|entry| std::cmp::Reverse(entry.last_revision));
+    list.entries = highlights(&list.entries, limit);
+}
+
 /// Returns what changes constantly and how often, such as `heartbeat` and `changes every 25 s`.
 pub fn describe_constant(list: &ChangeList, parent: &[u8]) -> Option<(String, String)> {
     let first = list.constant_keys.first()?;
@@ -98,5 +130,23 @@ mod tests {
 
         let shown = highlights(&entries, 3);
         assert!(shown.iter().map(|entry| entry.last_revision).eq([9, 8, 6]));
+    }
+
+    #[test]
+    fn busy_user_displaces_no_other_from_the_highlights() {
+        let page = |user, revision, next| ChangeList {
+            revision,
+            entries: vec![entry(user, revision, &["a"])],
+            next: Some(next),
+            ..ChangeList::default()
+        };
+        let (known, mut list) = (page("ada", 100, 50), page("job", 9000, 7000));
+
+        assert_eq!(next_page(&list, Some(&known), 5), Some(7000));
+        assert_eq!(next_page(&page("job", 9000, 90), Some(&known), 5), None);
+
+        keep_highlights(&mut list, Some(known), 5);
+        let revisions = list.entries.iter().map(|entry| entry.last_revision);
+        assert_eq!(Vec::from_iter(revisions), [9000, 100]);
     }
 }
