@@ -221,7 +221,7 @@ fn secret_admits_only_listed_names_until_a_host_is_stolen() {
     wait_status(&hosts[2], &["secret was disabled"]);
 
     hosts.iter().for_each(|host| set_secret(host, 2));
-    wait_status(&hosts[2], &["`kvorum member admit c --data-dir "]);
+    wait_status(&hosts[2], &["`kvorum member admit c`"]);
     hosts[1].run_ok(&["member", "admit", "c"]);
     until(|| as_shop(&hosts[2], &["put", "/back", ""]));
 

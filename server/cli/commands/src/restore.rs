@@ -23,14 +23,12 @@ use kvorum_types::Timestamp;
 use serde::Serialize;
 
 use crate::backup::setup::read_recovery_key;
+use crate::client::ConnectionFlags;
 use crate::output::escape::escape_for_terminal;
 use crate::output::progress::{Progress, Unit, warn};
 use crate::output::time::parse_time;
 use crate::setting_flags::{SettingFlags, save_for_later_starts};
 use crate::{confirm, init, print, read_settings, service, set_aside};
-
-const JOIN_INSTRUCTIONS: &str = "  kvorum token create     on this host\n  kvorum join TOKEN       on each other host, \
-                                 with --replace-files if it has old data\n";
 
 const AFTER_HELP: &str = "\
 Creates a new cluster; to restore keys into a running one, use `kvorum keys rollback`.
@@ -44,8 +42,8 @@ each user gets only the rights that it has both then and in the latest state. Th
 are the latest in the backups. For S3, set AWS_ACCESS_KEY_ID and the related variables, in the
 environment or in /etc/kvorum/kvorum.env.";
 
-const DRILL_NOTICE: &str = "Backups and notifications are paused. Once the original cluster is permanently gone, run:\n  \
-                            kvorum config unset restore-drill\n";
+const DRILL_NOTICE: &str = "Backups and notifications are paused. Once the original cluster is permanently gone, run \
+                            `kvorum config unset restore-drill`.\n";
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
@@ -385,30 +383,38 @@ pub(crate) fn create_first_member(
     flags: &Flags,
     create: impl FnOnce(&HostSettings) -> Result<String>,
 ) -> Result<String> {
-    let instructions = |settings: &HostSettings| match settings.formation {
-        Some(_) => {
-            "  on the other hosts in the members setting, run `kvorum recover set-aside` and start kvorum; they join by themselves\n"
-        }
-        None => JOIN_INSTRUCTIONS,
-    };
-
     if service::can_manage() && service::is_targeted_by(flags) {
         let settings = init::settings(flags.clone())?;
         service::start_with(&settings, create)?;
         return Ok(format!(
             "The service is running. On any remaining members of the old cluster, run `systemctl disable --now \
              kvorum`. To add more members:\n{}",
-            instructions(&settings)
+            join_instructions(&settings, &ConnectionFlags::default())
         ));
     }
 
     let settings = read_settings(flags)?;
-    let output = create(&settings)?;
+    // The host may also run a member of the original cluster, which commands reach by default.
+    let connection = ConnectionFlags::local(&settings.data_dir);
+    let output = connection.add_to_advice(&create(&settings)?);
     Ok(format!(
         "{output}This is a new cluster: keep the members of the original one stopped, or both may accept writes.\n\
          Start this member with the same settings, then add the others:\n{}",
-        instructions(&settings)
+        join_instructions(&settings, &connection)
     ))
+}
+
+fn join_instructions(settings: &HostSettings, connection: &ConnectionFlags) -> String {
+    if settings.formation.is_some() {
+        return "  on the other hosts in the members setting, run `kvorum recover set-aside` and start kvorum; they join by \
+                themselves\n"
+            .to_owned();
+    }
+
+    format!(
+        "  on this host: {}\n  on each other host: kvorum join TOKEN, with --replace-files if it has old data\n",
+        connection.command("token create")
+    )
 }
 
 fn describe_plan(prepared: &PreparedRestore) -> String {

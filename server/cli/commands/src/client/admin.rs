@@ -320,7 +320,11 @@ impl AdminClient {
                 } else {
                     ""
                 };
-                let message = self.flags.add_to_advice(&lines.join("\n"));
+                let mut message = lines.join("\n");
+                // The advice of a host that cannot serve is meant for the other hosts.
+                if code != ErrorCode::Unavailable {
+                    message = self.flags.add_to_advice(&message);
+                }
                 let message = format!("{prefix}{}", message.trim_start_matches(prefix));
                 Err(ClientError::Rejected { code, message })
             }

@@ -39,7 +39,7 @@ pub(crate) struct ConnectionFlags {
 }
 
 impl ConnectionFlags {
-    pub(super) fn local(data_dir: &Path) -> Self {
+    pub(crate) fn local(data_dir: &Path) -> Self {
         Self {
             flags: path_flag("data-dir", data_dir),
             user: None,
