@@ -27,8 +27,9 @@ fn start(dir: &TestDir, keys: &BackupKeys) -> Member {
 }
 
 fn restore(member: &Member, keys: &BackupKeys, source: &str, flags: &[&str]) -> Output {
-    let mut command = member.cli_with_settings(&["restore", &keys.recovery_flag(), "--from"]);
-    output(command.arg(member.dir().path().join(source)).args(flags))
+    let mut command = member.cli_with_settings(&["restore", &keys.recovery_flag()]);
+    command.arg("--from").arg(member.dir().path().join(source));
+    output(command.args(flags))
 }
 
 #[test]
