@@ -137,8 +137,10 @@ impl RestoreArgs {
         if self.dry_run || self.replace_files {
             set_aside::check_empty_after_move(&current.data_dir)?;
 
-            let _progress = Progress::of("verifying the source");
-            let verify = |prepared: &PreparedRestore| prepared.verify(&current.data_dir);
+            let mut progress = Progress::of("verifying the source");
+            let verify = |prepared: &PreparedRestore| {
+                prepared.verify(&current.data_dir, |step| show_step(&mut progress, step))
+            };
             verified = prepared.as_ref().map(verify).transpose()?;
         }
 
@@ -369,10 +371,12 @@ fn is_backup_target(from: &str) -> Result<bool> {
 
 fn show_step(progress: &mut Progress, step: RestoreStep) {
     match step {
-        RestoreStep::Download => progress.wait("downloading the snapshot"),
-        RestoreStep::Snapshot => progress.wait("importing the snapshot"),
+        RestoreStep::Download { done, total } => {
+            progress.count("downloading the snapshot", Unit::Bytes, done, Some(total));
+        }
+        RestoreStep::Snapshot => progress.wait("reading the snapshot"),
         RestoreStep::Changes { done, total } => {
-            progress.count("applying change files", Unit::Items, done, Some(total));
+            progress.count("reading change files", Unit::Items, done, Some(total));
         }
     }
 }

@@ -229,10 +229,16 @@ impl Site {
         })
     }
 
-    /// Writes a decrypted snapshot to `copy`.
-    pub(crate) async fn snapshot(&self, entry: Entry, copy: &Path) -> Result<(), TargetError> {
+    /// Writes a decrypted snapshot to `copy`. `on_progress` receives the downloaded bytes, and their total.
+    pub(crate) async fn snapshot(
+        &self,
+        entry: Entry,
+        copy: &Path,
+        on_progress: impl FnMut(u64, u64),
+    ) -> Result<(), TargetError> {
+        let file = entry.content();
         self.folder
-            .download(entry.content(), entry.digest, &self.readers, Some(copy))
+            .download(file, entry.digest, &self.readers, copy, on_progress)
             .await
     }
 

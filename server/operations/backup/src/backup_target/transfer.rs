@@ -74,30 +74,30 @@ impl BackupTarget {
     }
 
     /// Downloads a file, checks that it has `digest`, and decrypts it to `copy`. After an error, `copy` is garbage.
-    /// Without `copy`, the content is discarded.
+    /// `on_progress` receives the bytes so far, and the size of the file.
     pub(crate) async fn download(
         &self,
         file: BackupFile,
         digest: u128,
         keys: &DecryptionKeys,
-        copy: Option<&Path>,
+        copy: &Path,
+        mut on_progress: impl FnMut(u64, u64),
     ) -> Result<(), TargetError> {
         let store_error = |cause| self.file_error(file, cause);
         let write_error = |cause| TargetError::File {
-            path: copy.map(Path::to_owned).unwrap_or_default(),
+            path: copy.to_owned(),
             cause,
         };
         let response = self
             .unless_stalled(STEP_TIMEOUT, self.store.get(&self.path(file)))
             .await?;
-        let mut content = response.map_err(store_error)?.into_stream();
+        let response = response.map_err(store_error)?;
+        let size = response.meta.size;
+        let mut content = response.into_stream();
 
         let mut options = File::options();
         options.write(true).create(true).truncate(true).mode(0o600);
-        let mut output: Box<dyn io::Write + Send> = match copy {
-            Some(copy) => Box::new(options.open(copy).map_err(write_error)?),
-            None => Box::new(io::sink()),
-        };
+        let mut output = options.open(copy).map_err(write_error)?;
 
         // Decryption needs a blocking reader, so the download is piped to a blocking task.
         let (sender, receiver) = mpsc::channel(1);
@@ -107,12 +107,16 @@ impl BackupTarget {
         });
 
         let mut actual = Digest::new();
+        let mut received = 0;
         while let Some(part) = self
             .unless_stalled(STEP_TIMEOUT, content.try_next())
             .await?
             .map_err(store_error)?
         {
             actual.update(&part);
+            received += part.len() as u64;
+            on_progress(received, size);
+
             // If the writer has failed, the digest decides whether the file or the key is at fault.
             let _ = sender.send(part).await;
         }

@@ -16,7 +16,7 @@ use super::site_state::{cluster_key, read_site_state};
 use super::snapshot::{LaterChanges, RestoredMember, restore_with};
 use super::snapshot_copy::{SnapshotCopy, UnlinkedFile};
 use super::{latest_access, squashed_root, time_check};
-use crate::backup_target::{BackupTarget, SITE_PREFIX};
+use crate::backup_target::{BackupTarget, Purpose, SITE_PREFIX};
 use crate::catalog::{RestorablePoint, RestorePlan, RestorePoint};
 use crate::format::{ChangeLog, DecryptionKeys, Entry, TimelineId};
 use crate::offline::OfflineError;
@@ -48,12 +48,17 @@ pub struct PreparedRestore {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestoreStep {
     /// Copies the snapshot from the backup target.
-    Download,
-    /// Imports that snapshot.
+    Download {
+        /// Number of bytes that have arrived.
+        done: u64,
+        /// Size of the file, in bytes.
+        total: u64,
+    },
+    /// Reads that snapshot.
     Snapshot,
-    /// Applies the later change files.
+    /// Reads the later change files.
     Changes {
-        /// Number of files that are applied.
+        /// Number of files that are read.
         done: u64,
         /// Number of files up to the restore point.
         total: u64,
@@ -79,7 +84,7 @@ impl PreparedRestore {
         point: RestorePoint,
         warn: fn(&str),
     ) -> Result<Self, RestoreError> {
-        let (runtime, target) = squashed_root::open_target(location, warn)?;
+        let (runtime, target) = squashed_root::open_target(location, Purpose::Restore(warn))?;
         let site = runtime.block_on(find_site(&target, key))?;
 
         let no_plan = |cause| RestoreError::Plan {
@@ -186,11 +191,9 @@ impl PreparedRestore {
         let chosen = match &self.state {
             Some(rows) => SiteState::decode(rows),
             None => {
-                let (snapshot, copy) = (self.plan.snapshot, UnlinkedFile::near(options.data_dir)?);
-                let path = copy.path();
-                let copied = self.runtime.block_on(self.site.snapshot(snapshot, &path));
-                copied.map_err(|error| explain(&self.site, snapshot, error))?;
-                read_site_state(&path)?
+                let copy = UnlinkedFile::near(options.data_dir)?;
+                self.download_snapshot(&copy.path(), &mut |_| {})?;
+                read_site_state(&copy.path())?
             }
         };
 
@@ -208,30 +211,26 @@ impl PreparedRestore {
     ///
     /// # Errors
     /// Fails as the restore would if a file is missing, corrupt or altered.
-    pub fn verify(&self, data_dir: &Path) -> Result<RestoreContents, RestoreError> {
-        let Self {
-            runtime,
-            site,
-            plan,
-            ..
-        } = self;
-
+    pub fn verify(
+        &self,
+        data_dir: &Path,
+        mut on_step: impl FnMut(RestoreStep),
+    ) -> Result<RestoreContents, RestoreError> {
         let copy = UnlinkedFile::near(data_dir)?;
-        let copied = runtime.block_on(site.snapshot(plan.snapshot, &copy.path()));
-        copied.map_err(|error| explain(site, plan.snapshot, error))?;
+        self.download_snapshot(&copy.path(), &mut on_step)?;
+        on_step(RestoreStep::Snapshot);
         let (mut keys, _) = LiveKeys::of_snapshot(&copy.path())?;
 
-        let revisions = plan.snapshot.revision + 1..=self.reached.revision;
-        for file in &plan.changes {
-            let changes = runtime.block_on(site.changes(*file));
-            for record in changes
-                .map_err(|error| explain(site, *file, error))?
-                .records
-            {
+        let revisions = self.plan.snapshot.revision + 1..=self.reached.revision;
+        let total = self.plan.changes.len() as u64;
+        for (done, read) in (1..).zip(self.change_logs()) {
+            let (_, log) = read?;
+            for record in log.records {
                 if revisions.contains(&record.revision.main) {
                     keys.apply(&record);
                 }
             }
+            on_step(RestoreStep::Changes { done, total });
         }
 
         Ok(RestoreContents {
@@ -240,6 +239,20 @@ impl PreparedRestore {
             time: Some(self.reached.time),
             keys: keys.count(),
         })
+    }
+
+    fn download_snapshot(
+        &self,
+        copy: &Path,
+        on_step: &mut impl FnMut(RestoreStep),
+    ) -> Result<(), RestoreError> {
+        let snapshot = self.plan.snapshot;
+        let on_progress = |done, total| on_step(RestoreStep::Download { done, total });
+
+        let copied = self
+            .runtime
+            .block_on(self.site.snapshot(snapshot, copy, on_progress));
+        copied.map_err(|error| explain(&self.site, snapshot, error))
     }
 
     /// Returns the change logs of the plan, in their order.
@@ -259,17 +272,9 @@ impl PreparedRestore {
         mut options: RestoreOptions,
         mut on_step: impl FnMut(RestoreStep),
     ) -> Result<RestoredMember, RestoreError> {
-        let Self {
-            runtime,
-            site,
-            plan,
-            reached,
-            ..
-        } = &self;
-        on_step(RestoreStep::Download);
+        let Self { plan, reached, .. } = &self;
         let download = SnapshotCopy::new(&options.data_dir)?;
-        let copied = runtime.block_on(site.snapshot(plan.snapshot, &download.path));
-        copied.map_err(|error| explain(site, plan.snapshot, error))?;
+        self.download_snapshot(&download.path, &mut on_step)?;
         options.file = download.path.clone();
 
         on_step(RestoreStep::Snapshot);

@@ -21,7 +21,7 @@ use super::snapshot::{RestoredMember, restore};
 use super::snapshot_copy::{SnapshotCopy, UnlinkedFile};
 use super::{latest_access, squashed_root};
 use crate::access::is_same_site;
-use crate::backup_target::S3;
+use crate::backup_target::{Purpose, S3};
 use crate::format::{DecryptionKeys, decode_snapshot};
 use crate::offline::{OfflineError, open, rejected};
 use crate::site::Site;
@@ -165,7 +165,8 @@ fn read_in_time(
     let (location, backup_key) = (location.to_owned(), key.backup_key());
     let readers = DecryptionKeys::new(vec![key.private_key().clone()]);
     let read = move || -> Result<_, RestoreError> {
-        let (runtime, target) = squashed_root::open_target(&location, |_| {})?;
+        // The member reads them later if this fails, so it fails as a member would.
+        let (runtime, target) = squashed_root::open_target(&location, Purpose::Member)?;
         let site = runtime.block_on(Site::open(target.folder(&folder), &backup_key, readers))?;
 
         let mut warnings = Vec::new();

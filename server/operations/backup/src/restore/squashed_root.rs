@@ -15,15 +15,14 @@ use tokio::runtime::{Builder, Runtime};
 use super::error::RestoreError;
 use crate::backup_target::{BackupTarget, Purpose, SITE_PREFIX, TargetConfig};
 
-/// Opens the backups at `location`, and returns them with the runtime that can read them. `warn` receives the failures
-/// that the restore outlasts.
+/// Opens the backups at `location`, and returns them with the runtime that can read them.
 pub(super) fn open_target(
     location: &str,
-    warn: fn(&str),
+    purpose: Purpose,
 ) -> Result<(Runtime, BackupTarget), RestoreError> {
     let runtime = runtime_for(location)?;
     let config = TargetConfig::from_host(location);
-    let open = move || BackupTarget::open_for(&config, Purpose::Restore(warn));
+    let open = move || BackupTarget::open_for(&config, purpose);
 
     let opening = runtime.spawn_blocking(open);
     let target = runtime.block_on(opening).map_err(io::Error::from)??;

@@ -144,7 +144,7 @@ async fn verify(
     let file = BackupFile::Snapshot(snapshot.file);
     let copy = TempFile(temp_file(temp_dir));
     folder
-        .download(file, snapshot.digest, keys, Some(&copy.0))
+        .download(file, snapshot.digest, keys, &copy.0, |_, _| {})
         .await?;
 
     let hashing = tokio::task::spawn_blocking(move || snapshot_hash(&{ copy }.0, &store));
