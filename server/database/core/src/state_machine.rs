@@ -619,52 +619,22 @@ impl StateMachine {
             );
             declared_users::lock_out_withdrawn(ca, &self.auth, r.now_unix_s, &mut writes);
         }
-        self.settle_declared_users(r, effects, &mut writes);
+
+        if self.feature_level.level >= FeatureLevel::V0_6 && declared_users::is_affected_by(r) {
+            let settled = declared_users::settle(ca, &mut self.auth, &mut writes);
+            effects.auth.tables_changed |= settled.has_changed_tables;
+            for name in &settled.added {
+                writes.extend(self.lessor.disown(name));
+            }
+            for event in settled.audit_ops(r, &self.members) {
+                self.change_console(store, &event, &mut CommandEffects::default());
+            }
+        }
 
         writes
             .into_iter()
             .for_each(|write| store.add_metadata_write(write));
         Ok(response)
-    }
-
-    /// Updates the declared users after a change of the CA state that can concern them.
-    fn settle_declared_users(
-        &mut self,
-        change: &kvorumpb::CaOp,
-        effects: &mut CommandEffects,
-        writes: &mut Vec<MetadataWrite>,
-    ) {
-        use kvorumpb::ca_op::Op as CaChange;
-
-        let file = match &change.op {
-            _ if self.feature_level.level < FeatureLevel::V0_6 => return,
-            Some(CaChange::UsersDeclare(report)) => report.file.as_ref(),
-            Some(CaChange::Revoke(_) | CaChange::Unrevoke(_) | CaChange::LockoutAdvance(_)) => None,
-            _ => return,
-        };
-
-        let settled = declared_users::settle(Arc::make_mut(&mut self.ca), &mut self.auth, writes);
-        effects.auth.tables_changed |= settled.has_changed_tables;
-        for name in &settled.added {
-            writes.extend(self.lessor.disown(name));
-        }
-
-        // A revocation and a lockout have their own events.
-        let Some(member) = file.and_then(|file| self.members.get(MemberId(file.member_id))) else {
-            return;
-        };
-        for event in settled.events {
-            let audit = kvorumpb::ConsoleOp {
-                now_unix_ms: change.now_unix_s.saturating_mul(1000),
-                op: Some(ConsoleChange::Audit(kvorumpb::AuditEvent {
-                    actor: "configuration file".to_owned(),
-                    from: member.name.clone(),
-                    ..event
-                })),
-            };
-            let applied = Arc::make_mut(&mut self.console).apply(&audit, &self.auth, writes);
-            debug_assert!(applied.is_ok(), "an audit event is never rejected");
-        }
     }
 
     fn with_membership<R>(

@@ -7,12 +7,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kvorum_proto::authpb::{Permission, Role, User, UserAddOptions, permission::Type};
-use kvorum_proto::kvorumpb::{AuditEvent, DeclaredAccess, DeclaredKey, DeclaredRole};
+use kvorum_proto::kvorumpb::{
+    AuditEvent, CaOp, ConsoleOp, DeclaredAccess, DeclaredKey, DeclaredRole, ca_op::Op, console_op,
+};
 use kvorum_proto::{AuditOperation, prefix_range_end};
 
 use crate::auth::{AuthStore, OBSERVER_ROLE, ROOT_ROLE, declared_role};
 use crate::backend::MetadataWrite;
 use crate::ca::CaState;
+use crate::membership::ClusterMembership;
+use crate::types::MemberId;
 
 /// Reason why a declared key has no access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,7 +185,38 @@ pub(crate) struct Settled {
     /// Names of the new users.
     pub(crate) added: Vec<String>,
     /// One event for each key whose access has changed, without an actor.
-    pub(crate) events: Vec<AuditEvent>,
+    events: Vec<AuditEvent>,
+}
+
+impl Settled {
+    /// Returns the audit events if `cause` is a member's report. A revocation and a lockout have their own.
+    pub(crate) fn audit_ops(self, cause: &CaOp, members: &ClusterMembership) -> Vec<ConsoleOp> {
+        let file = match &cause.op {
+            Some(Op::UsersDeclare(report)) => report.file.as_ref(),
+            _ => None,
+        };
+        let Some(member) = file.and_then(|file| members.get(MemberId(file.member_id))) else {
+            return Vec::new();
+        };
+
+        let audit_op = |event| ConsoleOp {
+            now_unix_ms: cause.now_unix_s.saturating_mul(1000),
+            op: Some(console_op::Op::Audit(AuditEvent {
+                actor: "configuration file".to_owned(),
+                from: member.name.clone(),
+                ..event
+            })),
+        };
+        self.events.into_iter().map(audit_op).collect()
+    }
+}
+
+/// Returns `true` if [`settle`] must follow this change.
+pub(crate) const fn is_affected_by(change: &CaOp) -> bool {
+    matches!(
+        change.op,
+        Some(Op::UsersDeclare(_) | Op::Revoke(_) | Op::Unrevoke(_) | Op::LockoutAdvance(_))
+    )
 }
 
 /// Gives each key the access that the files declare, and creates, changes or deletes its user.

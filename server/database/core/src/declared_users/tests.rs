@@ -3,14 +3,13 @@
 use bytes::Bytes;
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::{
-    AuthOp, CaInit, CaOp, DeclaredFile, IssuingCaRecord, PresentedKey, UserAdd, UserPassword,
-    UserSection, UsersDeclare, auth_op, ca_op::Op,
+    AuthOp, CaInit, DeclaredFile, IssuingCaRecord, PresentedKey, UserAdd, UserPassword,
+    UserSection, UsersDeclare, auth_op,
 };
 use kvorum_test_support::{Rng, seeds};
 
 use super::*;
 use crate::ca::{CaError, declared_serial, login_binding, merge_timelines};
-use crate::membership::ClusterMembership;
 
 const ADMINISTRATOR: &str = "administrator access";
 
@@ -68,7 +67,7 @@ impl Cluster {
             id: *id,
             ..Member::default()
         });
-        let members = ClusterMembership::initial(members.collect::<Vec<_>>());
+        let members = ClusterMembership::initial(members);
         let change = CaOp {
             now_unix_s: 1,
             op: Some(op),
@@ -303,7 +302,7 @@ fn only_an_edit_brings_access_back_and_the_rows_have_the_state() {
                 cluster.join(step, sections);
             } else {
                 let member = cluster.members[rng.u64(..3) as usize];
-                let old = &cluster.ca.declared_files[&crate::MemberId(member)].sections;
+                let old = &cluster.ca.declared_files[&MemberId(member)].sections;
                 let old_key = old.first().map_or(0, |section| section.sha256[0]);
                 for (own, is_deleted) in (1..).zip(&mut is_deleted) {
                     if old_key != key && [old_key, key].contains(&own) {
