@@ -139,7 +139,9 @@ fn sections(users: &[&User]) -> String {
 }
 
 fn write_file(host: &Member, content: &str) {
-    write_private(&path(host, "kvorum.toml"), content.as_bytes());
+    let new = path(host, "kvorum.toml.new");
+    write_private(&new, content.as_bytes());
+    fs::rename(new, path(host, "kvorum.toml")).expect("the directory is writable");
 }
 
 fn reload(host: &Member) {
@@ -274,7 +276,7 @@ fn observer_reads_the_state_and_no_key() {
             in_console,
         ]
     };
-    for route in ["status", "members", "backups"] {
+    for route in ["status", "members", "backups/overview"] {
         assert_eq!(statuses(route), [200; 3], "{route}");
     }
     for route in ["keys", "users", "ca", "config", "logs"] {
@@ -291,7 +293,7 @@ fn observer_reads_the_state_and_no_key() {
         "put /a b",
         "lease grant 60",
         "compaction 1",
-        "backup now",
+        "config set log-level=debug",
         "admin login-link --user root",
         "admin reset",
     ] {

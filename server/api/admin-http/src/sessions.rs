@@ -237,7 +237,7 @@ pub(crate) async fn create_setup_link(
         }
         _ => Err(AdminError::new(
             ErrorCode::Forbidden,
-            "only administrators may create a link for another user",
+            "only administrators may reset passwords and sessions",
         )),
     }
 }

@@ -91,7 +91,7 @@ fn describe(error: &Error, ca: Option<&Path>) -> String {
             "the member requires a certificate: specify --cert and --key (`kvorum app add NAME` creates them)".into()
         }
         Error::AlertReceived(AlertDescription::CertificateUnknown | AlertDescription::UnknownCA) => {
-            "the member rejected the client certificate: it may be revoked, or another cluster's".into()
+            "the member rejected the client certificate: it may be revoked, another cluster's, or in no [users] section".into()
         }
         other => describe_tls_error(other),
     }

@@ -1,11 +1,13 @@
 //! Texts about the sections of this member's file that do not have the effect that they declare.
 
+use std::collections::BTreeMap;
+
 use kvorum_core::MemberId;
 use kvorum_core::auth::AuthStore;
 use kvorum_core::ca::{CaState, declared_serial};
 use kvorum_core::declared_users::{Denial, decide, describe};
 use kvorum_proto::etcdserverpb::Member;
-use kvorum_proto::kvorumpb::DeclaredKey;
+use kvorum_proto::kvorumpb::{DeclaredFile, DeclaredKey, UserSection};
 
 use crate::process::DeclaredUser;
 
@@ -85,22 +87,19 @@ fn difference(user: &DeclaredUser, ca: &CaState, members: &[Member]) -> Option<S
         });
     }
 
-    // A member that is still joining has not reported its file.
-    let others = members.iter().filter_map(|member| {
-        let file = ca.declared_files.get(&MemberId(member.id))?;
-        let mut sections = file.sections.iter();
-        let other = sections.find(|other| other.user == key.user || other.sha256 == key.sha256);
-
-        let difference = match other {
-            None => "is missing".to_owned(),
-            Some(other) if other.user != key.user => format!("is named {}", other.user),
-            Some(other) if other.sha256 != key.sha256 => "has another key".to_owned(),
-            Some(other) if other == section => return None,
-            Some(other) => format!("has {}", describe(other.access.as_ref()?)),
-        };
-        Some(format!("{difference} in the file on {}", member.name))
-    });
-    let others: Vec<_> = others.collect();
+    let mut hosts_by_difference: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for member in members {
+        // A member that is still joining has not reported its file.
+        let file = ca.declared_files.get(&MemberId(member.id));
+        if let Some(difference) = file.and_then(|file| difference_in(file, section)) {
+            let hosts = hosts_by_difference.entry(difference).or_default();
+            hosts.push(&member.name);
+        }
+    }
+    let others: Vec<_> = hosts_by_difference
+        .into_iter()
+        .map(|(difference, hosts)| format!("{difference} on {}", hosts.join(", ")))
+        .collect();
 
     let effect = key
         .granted
@@ -108,6 +107,20 @@ fn difference(user: &DeclaredUser, ca: &CaState, members: &[Member]) -> Option<S
         .map_or("no access".to_owned(), describe);
     (!others.is_empty())
         .then(|| format!("{subject} {}. It now has {effect}.", others.join(", and ")))
+}
+
+/// Describes how another member's file differs from a section.
+fn difference_in(file: &DeclaredFile, own: &UserSection) -> Option<String> {
+    let mut sections = file.sections.iter();
+    let other = sections.find(|other| other.user == own.user || other.sha256 == own.sha256);
+
+    Some(match other {
+        None => "is missing".to_owned(),
+        Some(other) if other == own => return None,
+        Some(other) if other.user != own.user => format!("is named {}", other.user),
+        Some(other) if other.sha256 != own.sha256 => "has another key".to_owned(),
+        Some(other) => format!("has {}", describe(other.access.as_ref()?)),
+    })
 }
 
 fn join(sentences: impl Iterator<Item = String>) -> Option<String> {
