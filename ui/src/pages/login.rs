@@ -122,7 +122,7 @@ fn SignIn(certificate: Option<String>) -> impl IntoView {
         </Show>
         <details class="auth-help">
             <summary>"Forgot password?"</summary>
-            <p>"Run this command on a member's host to get a password reset link:"</p>
+            <p>"Run this command on a member's host to get a password reset link, or with your own key if kvorum.toml lists it:"</p>
             <CommandLine text=LOGIN_LINK/>
         </details>
     }

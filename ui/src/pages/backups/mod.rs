@@ -67,7 +67,7 @@ pub(crate) fn BackupsPage() -> impl IntoView {
 
     let content = move || {
         if is_configured.get() {
-            untrack(|| summary(overview, confirm))
+            untrack(|| summary(overview, confirm, is_root))
         } else {
             not_configured(is_root)
         }
@@ -160,7 +160,7 @@ fn actions(
     .into_any()
 }
 
-fn summary(overview: Overview, confirm: ConfirmContext) -> AnyView {
+fn summary(overview: Overview, confirm: ConfirmContext, is_root: bool) -> AnyView {
     // Changes when a snapshot is added or deleted.
     let params = select(overview, |overview| {
         let inventory = status::inventory(overview);
@@ -174,11 +174,17 @@ fn summary(overview: Overview, confirm: ConfirmContext) -> AnyView {
         )
     });
 
+    let fetch = if is_root {
+        status::fetch_snapshots
+    } else {
+        status::fetch_without_links
+    };
+
     view! {
         {status::tiles(overview)}
-        {status::target(overview, confirm)}
-        <DataTables params fetch=status::fetch_snapshots refresh_ms=TABLE_POLL_MS refresh=RwSignal::new(0) confirm/>
-        {restore_steps(overview)}
+        {status::target(overview, confirm, is_root)}
+        <DataTables params fetch refresh_ms=TABLE_POLL_MS refresh=RwSignal::new(0) confirm/>
+        {is_root.then(|| restore_steps(overview))}
     }
     .into_any()
 }

@@ -151,7 +151,7 @@ fn facts(overview: &BackupOverview) -> Vec<(&'static str, String)> {
         .collect()
 }
 
-pub(super) fn target(overview: Overview, confirm: ConfirmContext) -> AnyView {
+pub(super) fn target(overview: Overview, confirm: ConfirmContext, is_root: bool) -> AnyView {
     let facts = select(overview, facts);
     let fact = |(label, value): (&'static str, String)| view! { <div><dt>{label}</dt><dd>{value}</dd></div> };
     let can_turn_off = select(overview, |overview| {
@@ -179,12 +179,14 @@ pub(super) fn target(overview: Overview, confirm: ConfirmContext) -> AnyView {
         <section class="card table-card">
             <header>
                 <h2>"Backup target"</h2>
-                <div class="form-buttons">
-                    <a class="button" href=SETUP prop:replace=true data-noscroll="">"Edit settings"</a>
-                    <button on:click=move |_| confirm.open(recovery_key::replace())>"Replace key"</button>
-                    {turn_off}
-                    {resume}
-                </div>
+                {is_root.then(|| view! {
+                    <div class="form-buttons">
+                        <a class="button" href=SETUP prop:replace=true data-noscroll="">"Edit settings"</a>
+                        <button on:click=move |_| confirm.open(recovery_key::replace())>"Replace key"</button>
+                        {turn_off}
+                        {resume}
+                    </div>
+                })}
             </header>
             <dl class="backup-facts">{move || facts.get().into_iter().map(fact).collect_view()}</dl>
         </section>
@@ -196,6 +198,22 @@ pub(super) fn fetch_snapshots(_: String) -> TablesFuture {
     Box::pin(async {
         let overview = api::get(endpoints::GetBackupOverview).await?;
         Ok(tables(inventory(&overview)))
+    })
+}
+
+/// Returns the tables for an observer. Their last columns have the links that open or download a backup.
+pub(super) fn fetch_without_links(params: String) -> TablesFuture {
+    Box::pin(async {
+        let mut tables = fetch_snapshots(params).await?;
+        for table in &mut tables {
+            let count = table.columns.len() - 1;
+            table.columns = &table.columns[..count];
+            table
+                .rows
+                .iter_mut()
+                .for_each(|row| row.cells.truncate(count));
+        }
+        Ok(tables)
     })
 }
 
