@@ -2,9 +2,25 @@
 
 use axum::http::StatusCode;
 use kvorum_admin_api::changes::{ChangeCheck, ChangeDetail, ChangeList};
-use kvorum_admin_api::{KeyListing, KeyOutline, KeySearchPage};
+use kvorum_admin_api::{ByteString, KeyListing, KeyOutline, KeySearchPage};
 
 use super::harness::{PASSWORD, TestConsole};
+
+#[tokio::test]
+async fn changes_are_found_behind_many_unreadable_ones() {
+    let console = TestConsole::with_ada().await;
+    console.member.add_user("bob", "motd").await;
+    console.member.put_many("busy/", 300).await;
+    let mut bob = console.browser();
+    bob.sign_in("bob", PASSWORD).await;
+
+    let changes: ChangeList = bob
+        .get("/admin/v1/keys/changes?only_readable=true")
+        .await
+        .json();
+    let keys = changes.entries.iter().flat_map(|entry| &entry.keys);
+    assert!(keys.map(ByteString::bytes).eq([b"motd"]));
+}
 
 #[tokio::test]
 async fn reports_have_only_readable_keys() {

@@ -10,6 +10,7 @@ use kvorum_core::mvcc::encoding::key_of;
 use kvorum_core::mvcc::interval_set::IntervalSet;
 use kvorum_core::{Error, Revision};
 use kvorum_member::{StoreReader, request_memory};
+use kvorum_proto::prefix_range_end;
 
 use crate::inspect::Inspector;
 
@@ -145,8 +146,11 @@ fn merge(
     let mut changes = Vec::new();
     let (mut keys, mut bytes) = (0, 0);
 
-    let mut next = Some(Vec::new());
-    while let Some(from) = next {
+    let end = prefix_range_end(prefix);
+    let mut next = Some(prefix.to_vec());
+    while let Some(position) = next
+        && let Some((from, _)) = inspector.scope.parts(&position, end.as_deref()).next()
+    {
         let visit = |key: &[u8], revision: Option<i64>| {
             keys += 1;
             if let Some(revision) = revision.filter(|revision| *revision > floor)
@@ -160,7 +164,7 @@ fn merge(
         next = inspector
             .store()
             .index()?
-            .visit_last_changes(prefix, &from, newest, visit);
+            .visit_last_changes(prefix, from, newest, visit);
 
         if keys > MERGED_KEYS_MAX || bytes > bytes_max {
             return Ok(None);
