@@ -37,6 +37,8 @@ pub(super) const TICK: Duration = Duration::from_secs(1);
 const COMPACTION_WAIT_TICKS: u32 = 5;
 /// Target size of a change log in bytes. Files always end at a revision boundary.
 const FILE_BYTES: usize = 4 << 20;
+/// Size of the saved changes from which the other members are told of them, in bytes.
+const RECORD_BYTES: usize = 256 << 10;
 /// Records read per page.
 const PAGE_RECORDS: usize = 16;
 /// Time for which the backups wait for a member that may have the only copy of some changes. It covers a reboot.
@@ -63,6 +65,8 @@ struct Local {
     archived_to: Option<i64>,
     /// Last revision that no member needs to keep, as of the last release.
     saved_to: i64,
+    /// Size of the changes that the writer has read from the store since it has recorded a revision as saved.
+    unrecorded_bytes: usize,
     /// Last revision of a gap in the store. No timeline continues across it.
     gap_to: i64,
     /// Since when the backups have waited for another member's spool.
@@ -101,6 +105,7 @@ impl Archive {
         let local = Mutex::new(Local {
             archived_to: None,
             saved_to: 0,
+            unrecorded_bytes: 0,
             gap_to: 0,
             waiting_since: None,
             marks,
@@ -129,16 +134,28 @@ impl Archive {
         local.waiting_since = None;
     }
 
-    /// Notes that the target has the changes up to a revision, and releases them if a compaction is waiting.
+    /// Notes that the target has the changes up to a revision.
+    ///
+    /// To spare their disks a write for each change log, the members learn of it only if a compaction is waiting, or if so
+    /// much was written that one may soon be. Writes at the quota would wait with it.
     pub(super) async fn set_archived(&self, revision: i64) {
-        {
+        let is_awaited = saved_revision(&self.handle) < self.handle.status().compact_revision;
+        let should_record = {
             let mut local = self.local.lock();
             local.archived_to = Some(revision);
             local.waiting_since = None;
             local.marks.retain(|mark| mark.revision > revision);
-        }
 
-        record_saved(&self.handle, revision).await;
+            let should_record = is_awaited || local.unrecorded_bytes >= RECORD_BYTES;
+            if should_record {
+                local.unrecorded_bytes = 0;
+            }
+            should_record
+        };
+
+        if should_record {
+            record_saved(&self.handle, revision).await;
+        }
         self.release();
     }
 
@@ -377,6 +394,9 @@ impl History for Archive {
 
         let mut log = self.stored_changes(from).await?;
         log.leases = attached_leases(&self.handle, &log).await?;
+
+        let sizes = log.records.iter().map(|record| record.kv.len());
+        self.local.lock().unrecorded_bytes += sizes.sum::<usize>();
         Ok(log)
     }
 

@@ -39,12 +39,9 @@ pub(super) fn saved_revision(handle: &MemberHandle) -> i64 {
     String::from_utf8_lossy(&value).parse().unwrap_or(0)
 }
 
-/// Releases the changes up to `revision` on all members. To spare their disks a write for each change log, this is done
-/// only if a compaction is waiting, or soon will be.
+/// Releases the changes up to `revision` on all members.
 pub(super) async fn record_saved(handle: &MemberHandle, revision: i64) {
-    let saved = saved_revision(handle);
-    let is_needed = saved < handle.status().compact_revision || handle.needs_compaction_now();
-    if saved < revision && is_needed && handle.leader() != 0 {
+    if saved_revision(handle) < revision && handle.leader() != 0 {
         replicate(handle, SAVED_RECORD, revision.to_string().into()).await;
     }
 }
