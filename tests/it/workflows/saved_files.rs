@@ -24,7 +24,7 @@ fn files_from_windows_work() {
         ("cert", read(&files.cert)),
         ("key", read(&files.key)),
         ("recovery", read(&recovery_key)),
-        ("secret", "0123456789abcdef".repeat(4) + "\n"),
+        ("secret", "5f1c9a7e03b8d2469ec07a31f4d58b62c7e91a0d3864bf25d09c6e7a1b43f582\n".to_owned()),
         ("region", "eu-central-1\n".to_owned()),
         (
             "client.toml",
