@@ -16,6 +16,7 @@ pub const FAILED_EXPORT: &str = "\nINCOMPLETE: the export failed here\n";
 const INCOMPLETE: &str = "the export failed or was cut off; export the keys again";
 const CUT_OFF: &str = "the export was cut off here, so it may lack keys";
 const UNENCODED: &str = r#""key" and "value" must be base64. Write text as a map, such as {"/app/log": "info"}; for a binary key, add "binary": true"#;
+const NOT_A_KEY: &str = r#"expected one JSON object with "key" and "value", like the first line"#;
 
 /// Number of keys that a warning names.
 const NAMED_KEYS: usize = 100;
@@ -107,7 +108,11 @@ impl Import {
             .map(|(number, line)| Ok((number, FileLine::parse(line.as_bytes()).ok_or(number)?)));
         match parsed.collect() {
             Ok(lines) => Self::from_lines(text, lines),
-            Err(number) if is_json_lines(text) => Err(FileError::new(number, UNENCODED)),
+            Err(number) if is_json_lines(text) => {
+                let line = text.lines().nth(number - 1).unwrap_or_default();
+                let is_key = serde_json::from_str::<JsonLine>(line).is_ok();
+                Err(FileError::new(number, if is_key { UNENCODED } else { NOT_A_KEY }))
+            }
             Err(_) => Self::from_map(text),
         }
     }

@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 use std::str::Chars;
 
-const BLANKS: [char; 3] = [' ', '\t', '\r'];
+const BLANKS: [char; 2] = [' ', '\t'];
+const LINE_ENDS: [char; 2] = ['\n', '\r'];
 const COMMENT_MARKS: [char; 2] = ['#', ';'];
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
@@ -51,7 +52,7 @@ fn read_statement(chars: &mut Chars<'_>) -> Result<Option<(String, String)>, &'s
     let is_comment = chars.as_str().starts_with(COMMENT_MARKS);
 
     let mut name = String::new();
-    while let Some(next) = next_if(chars, |next| next != '\n' && (is_comment || next != '=')) {
+    while let Some(next) = next_if(chars, |next| !LINE_ENDS.contains(&next) && (is_comment || next != '=')) {
         name.push(next);
     }
     let name = name.trim_end_matches(BLANKS);
@@ -106,9 +107,9 @@ fn read_value(chars: &mut Chars<'_>) -> Result<String, &'static str> {
     }
 
     let mut length_without_blanks = value.len();
-    while let Some(next) = chars.next().filter(|next| *next != '\n') {
+    while let Some(next) = chars.next().filter(|next| !LINE_ENDS.contains(next)) {
         if next == '\\' {
-            value.extend(chars.next().filter(|escaped| *escaped != '\n'));
+            value.extend(chars.next().filter(|escaped| !LINE_ENDS.contains(escaped)));
         } else {
             value.push(next);
         }
@@ -160,6 +161,7 @@ mod tests {
             ("A=\"a\" 'b'c\"d\"", Some("abc\"d\"")),
             ("A=a\\\nb\\ ", Some("ab ")),
             ("A=a\nA=", Some("")),
+            ("# c\rA=a\rB=b", Some("a")),
             ("# it's B='\n;A=a\ntext\n\nA=b", Some("b")),
             ("export A=a\n#A=a", None),
         ] {

@@ -47,7 +47,7 @@ pub(super) fn parse(assignments: &[String], files: &[String]) -> Result<SettingC
     Ok(changes)
 }
 
-/// Reads a file or standard input, without the final line break.
+/// Reads a file or standard input, without the white space at its end.
 fn read_value(path: &str) -> Result<String> {
     let text = text_file::into_string(match path {
         "-" => text_file::read_from(io::stdin())?,
@@ -56,7 +56,7 @@ fn read_value(path: &str) -> Result<String> {
     if text.len() > VALUE_BYTES_MAX {
         bail!("the value is longer than {} KiB", VALUE_BYTES_MAX / 1024);
     }
-    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+    Ok(text.trim_end().to_owned())
 }
 
 #[cfg(test)]
