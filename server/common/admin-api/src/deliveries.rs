@@ -64,6 +64,6 @@ pub struct WatchingInstance {
     pub is_lagging: bool,
     /// Size of the responses that wait on the member, in bytes.
     pub buffered_bytes: u64,
-    /// Time since it has lost its watch, in milliseconds; `None` while it watches. A member forgets this when it restarts.
+    /// Time since its watch has ended, in milliseconds; `None` while it watches. A member forgets this when it restarts.
     pub gone_ms: Option<u64>,
 }

@@ -83,4 +83,4 @@ pub use state::memory::pool::{
     MemoryClient, MemoryPool, MemoryReservation, REPLY_FREE_BYTES, StandingMemory,
 };
 pub use state::memory::usage::MemoryUsage;
-pub use state::watch_service::lost_watches::{LostWatch, REPORTED_KEY_BYTES_MAX};
+pub use state::watch_service::ended_watches::{EndedWatch, REPORTED_KEY_BYTES_MAX};

@@ -155,7 +155,7 @@ impl WatchHub {
             .stream_mut(stream)
             .and_then(|s| s.watchers.get(&id).copied());
         if let Some(key) = key {
-            self.remove(key);
+            self.end_watcher(key);
             self.push_control_response(
                 stream,
                 &ControlResponse {

@@ -11,7 +11,7 @@ use kvorum_core::watch::{WatcherKey, WatcherLag, WatcherStatus};
 use kvorum_telemetry::ClientOrigin;
 
 use crate::handle::MemberHandle;
-use crate::state::watch_service::lost_watches::LostWatch;
+use crate::state::watch_service::ended_watches::EndedWatch;
 
 /// Maximum number of clients in a list.
 const CLIENTS_MAX: usize = 1000;
@@ -156,12 +156,12 @@ impl MemberHandle {
         list
     }
 
-    /// Returns the watches that have ended within the last day although their clients have not canceled them.
+    /// Returns the watches that have ended within the last day.
     #[must_use]
-    pub fn lost_watches(&self) -> Vec<LostWatch> {
+    pub fn ended_watches(&self) -> Vec<EndedWatch> {
         let mut watches = Vec::new();
         for service in self.shared.io_threads.watch_services().iter() {
-            watches.extend(service.lock().lost.recent(Instant::now()).cloned());
+            watches.extend(service.lock().ended.recent(Instant::now()).cloned());
         }
         watches
     }

@@ -22,7 +22,7 @@ type Range = (Vec<u8>, Vec<u8>);
 struct Merged(BTreeMap<Range, BTreeMap<(String, Option<IpAddr>), WatchingInstance>>);
 
 impl Merged {
-    /// An open watch replaces a lost one, because its instance has come back, perhaps through another member.
+    /// An open watch replaces one that has ended, because its instance has come back, perhaps through another member.
     fn add(&mut self, range: Range, new: WatchingInstance) {
         let rank = |instance: &WatchingInstance| match instance.gone_ms {
             None => (
@@ -85,7 +85,7 @@ impl Merged {
     }
 }
 
-/// Returns the open and the lost watches of this member.
+/// Returns the open and the ended watches of this member.
 pub(crate) fn report(member: &MemberHandle) -> Deliveries {
     let list = member.watches(WATCHES_MAX);
     let mut merged = Merged::default();
@@ -94,7 +94,7 @@ pub(crate) fn report(member: &MemberHandle) -> Deliveries {
             merged.add_watch(&watch.client.user, address, &watch.status, None);
         }
     }
-    for watch in member.lost_watches() {
+    for watch in member.ended_watches() {
         let gone_ms = u64::try_from(watch.ended.elapsed().as_millis()).unwrap_or(u64::MAX);
         merged.add_watch(&watch.user, watch.address, &watch.status, Some(gone_ms));
     }

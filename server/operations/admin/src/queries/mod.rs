@@ -67,7 +67,7 @@ queries! {
         pub Instances -> InstanceReport;
         /// Watches of the member's clients.
         pub Watches -> WatchReport;
-        /// How far the events of those watches were delivered, and the watches that were lost.
+        /// How far the events of those watches were delivered, and the watches that have ended.
         pub WatchDeliveries -> Deliveries;
         pub Process -> MemberProcess;
         /// Effective settings.

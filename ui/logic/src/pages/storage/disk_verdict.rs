@@ -40,7 +40,7 @@ impl Disks<'_> {
         let (speed, space) = (self.speed(), self.space());
         let missing = self.members.iter().find(|member| member.report().is_none());
         let worst = |level| {
-            let findings = [(&speed, "too slow"), (&space, "short of space")];
+            let findings = [(&speed, "too slow"), (&space, "running out of space")];
             let problems = Vec::from_iter(
                 findings
                     .iter()
@@ -288,7 +288,7 @@ mod tests {
     #[test]
     fn headline_names_each_problem() {
         let bad = verdict(1440, 300.0, disk(3 * 1440));
-        assert_eq!(bad.headline.text, "Storage is too slow and short of space.");
+        assert_eq!(bad.headline.text, "Storage is too slow and running out of space.");
         assert_eq!(
             bad.space.text,
             "At the growth of the last 24 hours, the disk of kv1 will be full in about 3 days."

@@ -13,10 +13,10 @@ pub const DELIVERED_HELP: &str = "Delivered means that the member has passed the
 /// Where a change is on its way to an instance, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Progress {
-    /// The instance lost its watch before the change was sent.
+    /// The watch ended before the change was sent.
     Missed,
     Behind,
-    /// The instance has lost its watch since. The change may have been in the buffers of a dead connection.
+    /// The watch has ended since. The change may have been in the buffers of a dead connection.
     Gone,
     Sending,
     Delivered,

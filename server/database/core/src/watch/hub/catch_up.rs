@@ -283,7 +283,7 @@ impl WatchHub {
 
         let stream = watcher.stream;
         let id = watcher.id;
-        self.lose(watcher_key, None);
+        self.end_watcher(watcher_key);
         let response = ControlResponse {
             revision,
             id,
@@ -324,7 +324,7 @@ impl WatchHub {
         (stream, id): (StreamId, WatchId),
         compacted: i64,
     ) {
-        self.lose(watcher_key, None);
+        self.end_watcher(watcher_key);
         let response = ControlResponse {
             id,
             canceled: true,

@@ -1,7 +1,7 @@
 //! Watch hub: all watchers of one I/O thread.
 
 mod catch_up;
-mod lost;
+mod ended;
 mod publish;
 mod status;
 mod transfers;
@@ -112,8 +112,8 @@ pub struct WatchHub {
     lag_marks: [i64; 2],
     /// Streams with new responses since the last call to `take_ready_streams`.
     ready_streams: BTreeSet<StreamId>,
-    /// Watchers that were lost since the last call to `take_lost`.
-    lost: Vec<WatcherStatus>,
+    /// Watchers that have ended since the last call to `take_ended`.
+    ended: Vec<WatcherStatus>,
     /// Pending progress requests. Each is answered once the hub has reached the revision.
     pub(super) progress_requests: BTreeMap<StreamId, i64>,
 }

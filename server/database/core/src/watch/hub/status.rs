@@ -137,7 +137,7 @@ impl WatchHub {
             reason: reason.to_owned(),
             ..ControlResponse::default()
         };
-        self.lose(key, None);
+        self.end_watcher(key);
         self.push_control_response(last.stream, &response);
         Some(last)
     }

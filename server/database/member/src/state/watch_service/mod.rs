@@ -1,6 +1,6 @@
 //! Watch hub of an I/O thread, fed by the dispatch task of its handle.
 
-pub(crate) mod lost_watches;
+pub(crate) mod ended_watches;
 mod recent_watches;
 
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use kvorum_core::auth::AuthInfo;
 use kvorum_core::backend::BackendError;
 use kvorum_core::watch::{EventBatch, HistoryReader, StreamId, WatchHub, WatchResponseHeader};
 use kvorum_telemetry::ClientOrigin;
-use lost_watches::LostWatches;
+use ended_watches::EndedWatches;
 use parking_lot::{Mutex, MutexGuard};
 use recent_watches::RecentWatches;
 use tokio::sync::Notify;
@@ -34,14 +34,14 @@ struct OpenStream {
 pub(crate) struct HubWithStreams {
     pub(crate) hub: WatchHub,
     pub(crate) recent: RecentWatches,
-    pub(crate) lost: LostWatches,
+    pub(crate) ended: EndedWatches,
     open: BTreeMap<StreamId, OpenStream>,
 }
 
 impl HubWithStreams {
     /// Call this after each change of the hub.
     pub(crate) fn wake(&mut self) {
-        self.record_lost();
+        self.record_ended();
         for id in self.hub.take_ready_streams() {
             if let Some(stream) = self.open.get(&id) {
                 stream.wake.notify_one();
@@ -49,10 +49,10 @@ impl HubWithStreams {
         }
     }
 
-    fn record_lost(&mut self) {
-        for status in self.hub.take_lost() {
+    fn record_ended(&mut self) {
+        for status in self.hub.take_ended() {
             let client = self.client(status.stream);
-            self.lost.record(&client, status, Instant::now());
+            self.ended.record(&client, status, Instant::now());
         }
     }
 
@@ -90,7 +90,7 @@ impl HubWithStreams {
 
     pub(crate) fn close(&mut self, id: StreamId) {
         self.hub.close_stream(id);
-        self.record_lost();
+        self.record_ended();
         self.open.remove(&id);
     }
 }
@@ -115,7 +115,7 @@ impl WatchService {
         let streams = Mutex::new(HubWithStreams {
             hub: WatchHub::new(header),
             recent: RecentWatches::default(),
-            lost: LostWatches::default(),
+            ended: EndedWatches::default(),
             open: BTreeMap::new(),
         });
         Self {

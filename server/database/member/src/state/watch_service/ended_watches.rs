@@ -1,4 +1,4 @@
-//! What each instance was watching when it lost its watch, so that one that has not come back can be found.
+//! The watches of each instance that have ended, so that one that has not come back can be found.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,9 +17,9 @@ const INSTANCES_MAX: usize = 512;
 /// Longest key or range end of a watch whose deliveries are reported, in bytes.
 pub const REPORTED_KEY_BYTES_MAX: usize = 256;
 
-/// Watch that has ended although its client has not canceled it.
+/// Watch that has ended.
 #[derive(Clone, Debug)]
-pub struct LostWatch {
+pub struct EndedWatch {
     /// User of the client; empty without one.
     pub user: String,
     /// Address of the client.
@@ -30,11 +30,11 @@ pub struct LostWatch {
     pub ended: Instant,
 }
 
-/// The lost watches of each instance, oldest first.
+/// The ended watches of each instance, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct LostWatches(BTreeMap<(String, IpAddr), Vec<LostWatch>>);
+pub(crate) struct EndedWatches(BTreeMap<(String, IpAddr), Vec<EndedWatch>>);
 
-impl LostWatches {
+impl EndedWatches {
     pub(crate) fn record(&mut self, client: &ClientOrigin, status: WatcherStatus, now: Instant) {
         let is_short = status.first_key.len().max(status.range_end.len()) <= REPORTED_KEY_BYTES_MAX;
         let Some(address) = client.address.filter(|_| is_short) else {
@@ -51,7 +51,7 @@ impl LostWatches {
             (&watch.status.first_key, &watch.status.range_end)
                 != (&status.first_key, &status.range_end)
         });
-        watches.push(LostWatch {
+        watches.push(EndedWatch {
             user: client.user.clone(),
             address,
             // The keys may be slices of a large request.
@@ -73,7 +73,7 @@ impl LostWatches {
     }
 
     fn evict_oldest_instance(&mut self) {
-        let latest = |watches: &[LostWatch]| watches.last().map(|watch| watch.ended);
+        let latest = |watches: &[EndedWatch]| watches.last().map(|watch| watch.ended);
         let oldest = self.0.iter().min_by_key(|(_, watches)| latest(watches));
         if let Some(instance) = oldest.map(|(instance, _)| instance.clone()) {
             self.0.remove(&instance);
@@ -81,7 +81,7 @@ impl LostWatches {
     }
 
     /// Returns the watches of the last day.
-    pub(crate) fn recent(&self, now: Instant) -> impl Iterator<Item = &LostWatch> {
+    pub(crate) fn recent(&self, now: Instant) -> impl Iterator<Item = &EndedWatch> {
         let watches = self.0.values().flatten();
         watches.filter(move |watch| now.saturating_duration_since(watch.ended) < RETENTION)
     }
@@ -117,31 +117,31 @@ mod tests {
 
     #[test]
     fn one_instance_displaces_neither_its_folders_nor_others() {
-        let (mut lost, now) = (LostWatches::default(), Instant::now());
+        let (mut ended, now) = (EndedWatches::default(), Instant::now());
         for number in [1, 2, 2] {
-            lost.record(&client(number), status("config/".into(), "config0"), now);
+            ended.record(&client(number), status("config/".into(), "config0"), now);
         }
         for lock in 0..10_000 {
-            lost.record(&client(2), status(format!("locks/{lock}"), ""), now);
+            ended.record(&client(2), status(format!("locks/{lock}"), ""), now);
         }
 
         let folders = lost
             .recent(now)
             .filter(|watch| watch.status.first_key == "config/");
         assert_eq!(folders.count(), 2);
-        assert_eq!(lost.recent(now).count(), 1 + INSTANCE_WATCHES_MAX);
-        assert_eq!(lost.recent(now + RETENTION).count(), 0);
+        assert_eq!(ended.recent(now).count(), 1 + INSTANCE_WATCHES_MAX);
+        assert_eq!(ended.recent(now + RETENTION).count(), 0);
     }
 
     #[test]
     fn keeps_the_latest_instances() {
-        let (mut lost, start) = (LostWatches::default(), Instant::now());
+        let (mut ended, start) = (EndedWatches::default(), Instant::now());
         for number in (0..600).rev() {
             let now = start + Duration::from_secs(600 - u64::from(number));
-            lost.record(&client(number), status("a".into(), "b"), now);
+            ended.record(&client(number), status("a".into(), "b"), now);
         }
 
-        let kept = Vec::from_iter(lost.recent(start).map(|watch| Some(watch.address)));
+        let kept = Vec::from_iter(ended.recent(start).map(|watch| Some(watch.address)));
         assert_eq!(kept.len(), INSTANCES_MAX);
         assert_eq!(kept[0], client(0).address);
     }
