@@ -111,7 +111,10 @@ impl Import {
             Err(number) if is_json_lines(text) => {
                 let line = text.lines().nth(number - 1).unwrap_or_default();
                 let is_key = serde_json::from_str::<JsonLine>(line).is_ok();
-                Err(FileError::new(number, if is_key { UNENCODED } else { NOT_A_KEY }))
+                Err(FileError::new(
+                    number,
+                    if is_key { UNENCODED } else { NOT_A_KEY },
+                ))
             }
             Err(_) => Self::from_map(text),
         }

@@ -106,7 +106,11 @@ fn rejects_doubtful_files_with_their_line() {
             "JSON gateway",
         ),
         ("{\"header\":{}}\n{\"header\":{}}\n", 2, "several outputs"),
-        ("{\"key\":\"YQ==\"}\n{\"key\":\"Yg==\",}", 2, "one JSON object"),
+        (
+            "{\"key\":\"YQ==\"}\n{\"key\":\"Yg==\",}",
+            2,
+            "one JSON object",
+        ),
         ("a: !vault x\n", 1, "tag"),
         ("a: 1\n\0b: 2\n", 2, "not text"),
         (r#"{"key":"/app/log","value":"info"}"#, 1, "base64"),

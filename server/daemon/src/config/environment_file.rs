@@ -52,7 +52,9 @@ fn read_statement(chars: &mut Chars<'_>) -> Result<Option<(String, String)>, &'s
     let is_comment = chars.as_str().starts_with(COMMENT_MARKS);
 
     let mut name = String::new();
-    while let Some(next) = next_if(chars, |next| !LINE_ENDS.contains(&next) && (is_comment || next != '=')) {
+    while let Some(next) = next_if(chars, |next| {
+        !LINE_ENDS.contains(&next) && (is_comment || next != '=')
+    }) {
         name.push(next);
     }
     let name = name.trim_end_matches(BLANKS);

@@ -1,7 +1,7 @@
 //! The verdict on the disks, and one row for each: what uses its space, how fast it is, and how much is written to it.
 
 use kvorum_admin_api::Latency;
-use kvorum_admin_api::health::{OfflineCause, Severity};
+use kvorum_admin_api::health::{CheckName, OfflineCause, Severity, needing_attention};
 use kvorum_admin_api::{
     DiskReport, HistoryResponse, MemberId, MemberReport, MemberStatus, Series, endpoints, format,
 };
@@ -77,6 +77,12 @@ pub(super) fn MemberDisks(disks: Disks) -> impl IntoView {
         )
     });
 
+    let quota_warning = use_live().select(|overview| {
+        let mut checks = needing_attention(&overview.checks);
+        let check = checks.find(|check| check.name == CheckName::Quota)?;
+        Some(check.detail.clone())
+    });
+
     let history: HistoryContext = expect_context();
     let verdict = Memo::new(move |_| {
         let (response, range, day) = (response.get()?, history.latest.get()?, day.get()?);
@@ -85,9 +91,11 @@ pub(super) fn MemberDisks(disks: Disks) -> impl IntoView {
             .iter()
             .find(|member| Some(member_name(member)) == selected);
 
+        let quota_warning = quota_warning.get();
         let disks = disk_verdict::Disks {
             members: &selected.map_or_else(|| response.iter().collect(), |member| vec![member]),
             stalled: &stalled.get(),
+            quota_warning: quota_warning.as_deref(),
             range: &range.response,
             day: &day,
         };

@@ -1,7 +1,7 @@
 //! Whether the disks are all right: their speed, their space, and how much is written to them.
 
 use kvorum_admin_api::{
-    DiskReport, HistoryPoint, HistoryResponse, Latency, MemberId, MemberReport, format,
+    DiskReport, HistoryPoint, HistoryResponse, Latency, MemberId, MemberReport, Rate, format,
 };
 
 use super::forecast::{Forecast, HORIZON_PERIODS, Limit, PERIOD_MIN_S, forecast};
@@ -20,6 +20,8 @@ pub struct Disks<'a> {
     /// The present state of the members that the verdict is about.
     pub members: &'a [&'a MemberReport<DiskReport>],
     pub stalled: &'a [MemberId],
+    /// Text of the health check `quota`, if it is failing.
+    pub quota_warning: Option<&'a str>,
     /// Metrics of the displayed range.
     pub range: &'a HistoryResponse,
     /// Metrics of the last day.
@@ -35,7 +37,7 @@ pub struct Verdict {
     pub writes: Status,
 }
 
-impl Disks<'_> {
+impl<'a> Disks<'a> {
     pub fn verdict(self) -> Verdict {
         let (speed, space) = (self.speed(), self.space());
         let missing = self.members.iter().find(|member| member.report().is_none());
@@ -94,7 +96,7 @@ impl Disks<'_> {
                     .p99_ms,
             )
         };
-        let Some((name, p99_ms)) = self.highest(&p99) else {
+        let Some((member, p99_ms)) = self.highest(&p99) else {
             return status("unknown", "Nothing was written in this range.".to_owned());
         };
         let (level, judgment) = if p99_ms > SLOW_MS {
@@ -102,6 +104,7 @@ impl Disks<'_> {
         } else {
             ("good", "Fast enough")
         };
+        let name = member_name(member);
         let (p99, limit) = (format::millis(p99_ms), format::millis(SLOW_MS));
         status(
             level,
@@ -154,41 +157,59 @@ impl Disks<'_> {
         let Some((soonest, member)) = forecasts.min_by_key(|(forecast, _)| *forecast) else {
             return status("unknown", "No member has reported its disk.".to_owned());
         };
-        describe(soonest, &member_name(member))
+        match self.quota_warning {
+            Some(warning) if !matches!(soonest, Forecast::Full { .. }) => {
+                status("warning", warning.to_owned())
+            }
+            _ => describe(soonest, &member_name(member)),
+        }
     }
 
     fn writes(self) -> Status {
         let daily = |id| Some(written_per_day(self.day, id)? as f64);
-        let text = match self.highest(&daily) {
-            Some((name, bytes)) => format!(
-                "Up to {} per day, on {name}, at the rate of the last 24 hours.",
-                format::bytes(bytes as u64)
-            ),
-            None => format!("Unknown until {} are recorded.", about(WRITES_RECORD_MIN_S)),
+        let Some((member, bytes)) = self.highest(&daily) else {
+            return status(
+                "unknown",
+                format!("Unknown until {} are recorded.", about(WRITES_RECORD_MIN_S)),
+            );
         };
-        status("unknown", text)
+
+        let (bytes, name) = (format::bytes(bytes as u64), member_name(member));
+        let recorded = about(write_rate(self.day, member.member_id).covered_s as u64);
+        status(
+            "unknown",
+            format!(
+                "Up to {bytes} per day, on {name}, at the average rate of the last {recorded} that it ran."
+            ),
+        )
     }
 
-    /// Returns the name of the member with the highest value, and that value.
-    fn highest(self, value: &dyn Fn(MemberId) -> Option<f64>) -> Option<(String, f64)> {
+    /// Returns the member with the highest value, and that value.
+    fn highest(
+        self,
+        value: &dyn Fn(MemberId) -> Option<f64>,
+    ) -> Option<(&'a MemberReport<DiskReport>, f64)> {
         let values = self
             .members
             .iter()
-            .filter_map(|member| Some((member_name(member), value(member.member_id)?)));
+            .filter_map(|member| Some((*member, value(member.member_id)?)));
         values.max_by(|first, second| first.1.total_cmp(&second.1))
     }
 }
 
 /// Returns the bytes that a member writes in a day; `None` if too little of the last day is recorded.
 pub fn written_per_day(day: &HistoryResponse, member: MemberId) -> Option<u64> {
-    let points = points(day, member);
-    let recorded_s = points.last()?.unix_s - points.first()?.unix_s;
-    let per_s = points
-        .iter()
-        .map(|point| point.written_bytes_per_s)
-        .sum::<f64>()
-        / points.len() as f64;
-    (recorded_s >= WRITES_RECORD_MIN_S).then_some((per_s * DAY_S as f64) as u64)
+    let rate = write_rate(day, member);
+    let per_s = rate
+        .per_s()
+        .filter(|_| rate.covered_s >= WRITES_RECORD_MIN_S as f64)?;
+    Some((per_s * DAY_S as f64) as u64)
+}
+
+fn write_rate(day: &HistoryResponse, member: MemberId) -> Rate {
+    Rate::of(points(day, member), day.step_s.into(), &|point| {
+        Some(point.written_bytes_per_s)
+    })
 }
 
 fn describe(forecast: Forecast, name: &str) -> Status {
@@ -272,6 +293,7 @@ mod tests {
         Disks {
             members: &[&report(disk)],
             stalled: &[],
+            quota_warning: None,
             range: &history,
             day: &history,
         }
@@ -288,7 +310,10 @@ mod tests {
     #[test]
     fn headline_names_each_problem() {
         let bad = verdict(1440, 300.0, disk(3 * 1440));
-        assert_eq!(bad.headline.text, "Storage is too slow and running out of space.");
+        assert_eq!(
+            bad.headline.text,
+            "Storage is too slow and running out of space."
+        );
         assert_eq!(
             bad.space.text,
             "At the growth of the last 24 hours, the disk of kv1 will be full in about 3 days."

@@ -125,7 +125,7 @@ mod tests {
             ended.record(&client(2), status(format!("locks/{lock}"), ""), now);
         }
 
-        let folders = lost
+        let folders = ended
             .recent(now)
             .filter(|watch| watch.status.first_key == "config/");
         assert_eq!(folders.count(), 2);

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
+use ended_watches::EndedWatches;
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::backend::BackendError;
 use kvorum_core::watch::{EventBatch, HistoryReader, StreamId, WatchHub, WatchResponseHeader};
 use kvorum_telemetry::ClientOrigin;
-use ended_watches::EndedWatches;
 use parking_lot::{Mutex, MutexGuard};
 use recent_watches::RecentWatches;
 use tokio::sync::Notify;
