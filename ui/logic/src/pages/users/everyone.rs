@@ -140,7 +140,8 @@ fn access(entry: &AccessEntry) -> Cell {
         owner.or(role.strip_prefix(DECLARED_ROLE_PREFIX)) != Some(&entry.name)
     };
     let roles = entry.roles.iter().map(String::as_str).filter(is_shared);
-    let roles = escaped(roles.collect::<Vec<_>>().join(", ").as_bytes());
+    let roles = roles.map(|role| format!("role {}", escaped(role.as_bytes())));
+    let roles = roles.collect::<Vec<_>>().join(", ");
 
     match entry.level {
         AccessLevel::Administrator => {
