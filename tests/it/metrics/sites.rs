@@ -22,8 +22,9 @@ struct Prometheus {
 impl Prometheus {
     /// Starts it in `dir`, which has the observer's files.
     fn start(dir: &TestDir, targets: &[&Member]) -> Self {
-        let roots = targets.iter().map(|member| member.pki("ca.crt"));
-        let roots = roots.map(|path| fs::read_to_string(path).expect("every member has it"));
+        let roots = targets
+            .iter()
+            .map(|member| member.run_ok(&["ca", "export"]));
         fs::write(dir.path().join("sites.crt"), roots.collect::<String>()).expect("writes");
 
         let targets = Vec::from_iter(targets.iter().map(|member| member.address().to_string()));

@@ -52,6 +52,7 @@ fn lists_every_way_in_until_it_is_ended() {
         "token create --name spare",
         "user add bob:a-long-password",
         "admin login-link --user bob",
+        "admin login-link",
         "user add eve --no-password",
         "user grant-role eve kvorum:observer",
     ] {
@@ -76,7 +77,7 @@ fn lists_every_way_in_until_it_is_ended() {
     let id_of = |name| entry(member, name)["credentials"][0]["id"].clone();
     let serial = id_of("till").as_str().expect("a serial").to_owned();
     let table = single_spaced(&run(member, "access"));
-    let row = format!("till read and write /till/ certificate {serial} ");
+    let row = format!("till read and write /till/ - certificate {serial} ");
     assert!(table.contains(&row), "{table}");
 
     // The console's Delete, also for those who have no user.
@@ -124,7 +125,7 @@ fn shows_where_a_key_is_declared_and_its_use_on_any_member() {
     // A read leaves no audit event, so only the member that has served it knows.
     let mut read = Host::LOCAL.kvorum(&["get", "k", "--cert=carol.crt", "--key=carol.key"]);
     read.arg("--endpoints").arg(a.url());
-    read.arg("--cacert").arg(a.pki("ca.crt"));
+    read.arg("--cacert").arg(a.admin_files().roots);
     succeeded(&output(read.current_dir(dir.path()))).expect("the key is accepted");
     assert!(entry(b, "carol")["last_used_unix_s"].is_i64());
 }

@@ -2,7 +2,9 @@
 
 use anyhow::Result;
 use clap::Args;
-use kvorum_admin_api::access_list::{AccessCredential, AccessEntry, AccessLevel, AccessList};
+use kvorum_admin_api::access_list::{
+    AccessCredential, AccessEntry, AccessLevel, AccessList, CredentialKind,
+};
 use kvorum_admin_api::endpoints;
 use kvorum_types::Timestamp;
 
@@ -12,8 +14,9 @@ use crate::output::report::{JsonFlag, table};
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Prints one line for each credential. To end all access under a name, run `kvorum user delete NAME`, or delete\n\
-                  its section in kvorum.toml. To end one credential, run `kvorum cert revoke ID` or `kvorum token revoke ID`."
+    after_help = "Prints one line for each credential. The last use is that of the name; --json also has that of each key.\n\n\
+                  To end all access under a name, run `kvorum user delete NAME`, or delete its section in kvorum.toml. To end one\n\
+                  credential, run `kvorum cert revoke ID` or `kvorum token revoke ID`."
 )]
 pub(crate) struct AccessArgs {
     #[command(flatten)]
@@ -41,10 +44,10 @@ fn describe(list: &AccessList) -> String {
     let header = [
         "NAME",
         "ACCESS",
+        "LAST USE",
         "CREDENTIAL",
         "ID",
         "EXPIRES",
-        "LAST USE",
         "ORIGIN",
     ];
     let notes = escape_for_terminal(&list.notes().join(" "));
@@ -66,12 +69,28 @@ fn row(entry: &AccessEntry, credential: Option<&AccessCredential>) -> [String; 7
     [
         entry.label(),
         describe_access(entry),
-        credential.map_or(none, |held| held.kind.noun()).to_owned(),
-        text(&|held| held.id.clone()),
-        text(&expiry),
         entry.last_used_unix_s.map(time).unwrap_or_default(),
-        text(&AccessCredential::describe_origin),
+        credential.map_or(none, |held| held.kind.noun()).to_owned(),
+        text(&revocable_id),
+        text(&expiry),
+        text(&origin),
     ]
+}
+
+/// Returns the ID by which a credential is revoked. That of a declared key is not its fingerprint.
+fn revocable_id(credential: &AccessCredential) -> String {
+    match (credential.kind, &credential.series) {
+        (CredentialKind::DeclaredKey, Some(serial)) => serial.clone(),
+        _ => credential.id.clone(),
+    }
+}
+
+fn origin(credential: &AccessCredential) -> String {
+    let origin = credential.describe_origin();
+    match credential.kind {
+        CredentialKind::DeclaredKey => format!("{origin}: {}", credential.id),
+        _ => origin,
+    }
 }
 
 fn describe_access(entry: &AccessEntry) -> String {

@@ -15,6 +15,9 @@ const PACKAGE_DIR: &str = "/usr/bin";
 
 /// Returns the facts about this process that the console's instructions depend on.
 pub(crate) fn host_info(settings: &HostSettings) -> HostInfo {
+    let has_tls = settings.listen.clients.iter().any(|client| client.tls)
+        || settings.listen.unix_clients.iter().any(|url| url.tls);
+
     HostInfo {
         client_tls: ClientTls {
             uses_cluster_ca: settings.trust.clients,
@@ -22,6 +25,7 @@ pub(crate) fn host_info(settings: &HostSettings) -> HostInfo {
             allows_plaintext: settings.listen.clients.iter().any(|client| client.plain)
                 || settings.listen.unix_clients.iter().any(|url| !url.tls),
         },
+        has_external_users: has_tls && settings.certificate_users && !settings.trust.clients,
         launch: launch(settings),
     }
 }

@@ -40,10 +40,7 @@ pub(super) fn of_hosts(member: &MemberHandle) -> Held {
 /// Returns the passwords, and the certificates of the operator's CA, of which the cluster knows only that they would work.
 fn of_accounts(member: &MemberHandle, reports: &Reports) -> Held {
     let store = member.auth().store();
-    let accepting = reports.members_with(|report| {
-        let mut tls = report.client_tls.iter();
-        store.is_enabled() && tls.any(|tls| !tls.uses_cluster_ca && tls.requires_certificate)
-    });
+    let accepting = reports.members_with(|report| store.is_enabled() && report.has_external_users);
 
     let mut held = Held::new();
     for user in store.users() {

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 pub struct HostInfo {
     /// TLS settings of the client listener.
     pub client_tls: ClientTls,
+    /// True if a client listener takes the name in a certificate of the operator's CA as the user.
+    pub has_external_users: bool,
     /// How the process was started.
     pub launch: Launch,
 }

@@ -16,6 +16,8 @@ use crate::process::host::ClientTls;
 pub(crate) struct AccessReport {
     /// `None` for an arbiter, which has no client port.
     pub(crate) client_tls: Option<ClientTls>,
+    /// True if it takes the name in a certificate of the operator's CA as the user.
+    pub(crate) has_external_users: bool,
     /// True if its console has no login.
     pub(crate) is_console_open: bool,
     /// Last connection of each key in Unix seconds, by its SHA-256 in hexadecimal.
@@ -43,6 +45,7 @@ impl AccessReport {
         let is_arbiter = member.is_self_arbiter() == Some(true);
         Self {
             client_tls: (!is_arbiter).then_some(process.host.client_tls),
+            has_external_users: process.host.has_external_users,
             is_console_open: process.console_url.is_some() && process.login_url.is_none(),
             keys: keys.collect(),
             users,
