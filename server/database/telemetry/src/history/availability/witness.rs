@@ -2,7 +2,7 @@
 
 use kvorum_admin_api::availability::OutageCause;
 
-use super::record::{AvailabilityRecord, Gap, OPEN, Pause, Period, Reason};
+use super::record::{AvailabilityRecord, Gap, OPEN, Pause, Period, Reason, UNKNOWN};
 
 /// Difference of two clocks that the delay of a response can explain, in milliseconds.
 const SKEW_MIN_MS: u64 = 2000;
@@ -64,9 +64,27 @@ pub(super) fn witnesses<'a>(
     let is_new = |pause: &&Pause| !recorded.iter().any(|known| known.id() == pause.id());
     for (witness, (_, record)) in witnesses.iter_mut().zip(records) {
         let pauses = record.pauses.iter().filter(is_new);
-        witness.spans.extend(pauses.map(to_span));
+        let views = pauses.map(|pause| best_view(pause, records));
+        witness.spans.extend(views.map(to_span));
     }
     witnesses
+}
+
+/// A member of 0.5.0 that was away has only the leader's estimate of a pause, without a cause. Returns the view of one that
+/// has watched it instead, as that release does.
+fn best_view<'a>(pause: &'a Pause, records: &'a [(String, AvailabilityRecord)]) -> &'a Pause {
+    if pause.outage.cause != UNKNOWN {
+        return pause;
+    }
+
+    let has_watched = |view: &&Pause| {
+        view.id() == pause.id() && !view.was_stopped && view.outage.cause != UNKNOWN
+    };
+    let views = records.iter().flat_map(|(_, record)| &record.pauses);
+    let watched = views.filter(has_watched);
+    watched
+        .min_by_key(|view| view.outage.duration_ms)
+        .unwrap_or(pause)
 }
 
 fn witness<'a>(name: &'a str, record: &AvailabilityRecord, now_ms: u64) -> Witness<'a> {

@@ -336,7 +336,7 @@ fn full_disks_are_one_outage_that_a_restart_does_not_erase() {
 }
 
 #[test]
-fn pauses_of_the_previous_release_are_recorded_as_their_shortest_view() {
+fn pauses_of_the_previous_release_keep_their_duration_and_cause() {
     let record = |name: &str, duration_ms: u64, cause: serde_json::Value| {
         let outage = serde_json::json!({
             "start_unix_ms": 100_000 - duration_ms, "duration_ms": duration_ms, "is_ongoing": false, "cause": cause,
@@ -357,7 +357,11 @@ fn pauses_of_the_previous_release_are_recorded_as_their_shortest_view() {
     let testimony = Testimony {
         records: vec![
             record("a", 20_000, lost),
-            record("b", 90_000, crash.clone()),
+            record(
+                "b",
+                17_000,
+                serde_json::json!({"kind": "no_quorum", "unreachable": []}),
+            ),
             record("c", 50_000, crash),
         ],
         voters: 3,
