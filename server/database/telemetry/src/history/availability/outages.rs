@@ -7,7 +7,9 @@ use kvorum_admin_api::availability::Outage;
 use kvorum_types::Timestamp;
 
 use super::cause;
-use super::record::{AvailabilityRecord, OPEN, OUTAGE_MIN_MS, Pause, Period, Reason, UNKNOWN};
+use super::record::{
+    AvailabilityRecord, OPEN, OUTAGE_MIN_MS, Pause, Period, Reason, UNKNOWN, is_outage,
+};
 use super::witness::{Span, Witness, witnesses};
 
 /// Time after its end at which no member can extend an outage any more, in milliseconds.
@@ -186,7 +188,7 @@ fn measure(witnesses: &[&Witness<'_>], (start, end): Period) -> Pause {
     Pause {
         end_unix_ms: end,
         term: term_after.filter(|_| term_after > term_before),
-        is_brief: duration_ms.is_some_and(|ms| ms < OUTAGE_MIN_MS),
+        is_brief: duration_ms.is_some_and(|ms| !is_outage(ms)),
         was_stopped: at_start.iter().all(|span| span.gap.reason.is_stop()),
         outage: Outage {
             start_unix_ms: last_seen_ms.filter(|_| is_untimed).unwrap_or(start),

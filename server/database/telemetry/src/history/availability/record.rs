@@ -22,6 +22,11 @@ pub(super) const OPEN: u64 = u64::MAX;
 /// Start and end, in Unix milliseconds of the cluster time.
 pub(super) type Period = (u64, u64);
 
+/// Returns `true` if a measured time counts as an outage. Observations are a second apart, give or take some milliseconds.
+pub(super) const fn is_outage(duration_ms: u64) -> bool {
+    duration_ms >= OUTAGE_MIN_MS - 500
+}
+
 /// What one member has seen of the cluster and its hosts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AvailabilityRecord {

@@ -11,7 +11,7 @@ use kvorum_types::Timestamp;
 
 use super::journal::{GAPS_MAX, Journal, Status};
 use super::observation::{ClusterView, Moment, WriteCounts};
-use super::record::{AvailabilityRecord, Gap, OPEN, OUTAGE_MIN_MS, Pause, Reason, UNSAVED_MAX_MS};
+use super::record::{AvailabilityRecord, Gap, OPEN, Pause, Reason, UNSAVED_MAX_MS, is_outage};
 
 /// Longest time between two observations of a process that is running, in milliseconds.
 const FROZEN_MS: u64 = 2500;
@@ -282,7 +282,7 @@ impl Tracker {
 
     /// Returns `true` if the latest series can hold an outage: it is long enough, or began with the stop.
     const fn is_series_long(&self, end_ms: u64) -> bool {
-        end_ms.saturating_sub(self.series_start_ms) >= OUTAGE_MIN_MS || self.is_restarting()
+        is_outage(end_ms.saturating_sub(self.series_start_ms)) || self.is_restarting()
     }
 
     /// Adds a gap. To make space, two others that adjoin become one, or else the oldest after the first is forgotten.
