@@ -6,7 +6,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::requests::put;
-use kvorum_tests::until::until;
+use kvorum_tests::until::{WAIT_TIMEOUT, within};
 use kvorum_types::Timestamp;
 use serde_json::Value;
 
@@ -66,13 +66,15 @@ fn charted_puts(member: &Member, span_s: u64) -> f64 {
 
 #[track_caller]
 fn wait_for_charts(member: &Member, spans_s: &[u64], counted: usize) {
-    until(|| {
+    // The long ranges have a minute only once it has ended.
+    let outcome = within(2 * WAIT_TIMEOUT, Duration::from_millis(500), || {
         let shown = Vec::from_iter(spans_s.iter().map(|span_s| charted_puts(member, *span_s)));
         let is_right = shown.iter().all(|puts| agrees(*puts, counted, TOLERANCE));
         is_right
             .then_some(())
             .ok_or(format!("{shown:?} instead of {counted}"))
     });
+    outcome.expect("the charts agree with the client");
 }
 
 fn leaders(member: &Member) -> Vec<Value> {
@@ -116,6 +118,7 @@ async fn charts_agree_with_the_client_through_restarts_and_replacements() {
     cluster.kill(0);
     cluster.spawn(0);
     counted += write(&cluster, 2, "a", 150).await.len();
+    cluster.stop(1);
     cluster.restart(1);
     cluster.wait_for_stable_leader().await;
     wait_for_charts(&cluster.members[2], &SPANS_S[..1], counted);
@@ -152,6 +155,7 @@ fn traffic(member: &Member, prefix: &str, query: &str) -> (f64, Value) {
 async fn clients_page_agrees_with_the_client_in_every_range_and_after_a_restart() {
     let mut cluster = Cluster::start("rates-clients", 3);
     let busy = write(&cluster, 0, "busy/a", 800).await;
+    cluster.stop(1);
     cluster.restart(1);
     let rare = write(&cluster, 1, "rare/a", 80).await;
     let member = &cluster.members[2];

@@ -266,7 +266,8 @@ pub(super) fn merge(points: &[HistoryPoint], unit_s: u64, step_s: u64) -> Histor
     HistoryPoint {
         unix_s: last.unix_s.next_multiple_of(step_s),
         resolution_s: resolutions.fold(u32::try_from(step_s).unwrap_or(u32::MAX), u32::max),
-        missing_share: round(missing_share(covered_s, step_s)),
+        // The longest step has thousands of seconds, and a single one of them must still count.
+        missing_share: (missing_share(covered_s, step_s) * 1e6).round() / 1e6,
         requests: RequestRates::from_array(requests),
         errors_per_s: mean(|point| point.errors_per_s),
         errors: most_frequent(means(points, unit_s, error_rates)),

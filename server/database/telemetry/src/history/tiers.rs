@@ -153,8 +153,10 @@ impl Selection {
             .filter(|slot| self.span.contains(&point_slot::unix_s(slot)));
         let points: Vec<_> = slots.filter_map(point_slot::decode).collect();
         for point in merge_steps(&points, 1, self.unit_s) {
+            // No other member reports an interval that has not ended, so the total would be too low.
+            let has_ended = point.unix_s <= *self.span.end();
             let known = self.points.get(&point.unix_s);
-            if known.is_none_or(|known| known.resolution_s > point.resolution_s) {
+            if has_ended && known.is_none_or(|known| known.resolution_s > point.resolution_s) {
                 self.points.insert(point.unix_s, point);
             }
         }
