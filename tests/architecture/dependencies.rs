@@ -378,7 +378,13 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-ctl",
-        workspace: &["kvorum-host", "kvorum-net", "kvorum-pki", "kvorum-proto"],
+        workspace: &[
+            "kvorum-host",
+            "kvorum-net",
+            "kvorum-pki",
+            "kvorum-proto",
+            "kvorum-types",
+        ],
         only: None,
         deny_direct: &["raft", "redb"],
         deny_transitive: &[],

@@ -122,6 +122,13 @@ fn commands_adapt_to_a_terminal() {
         "{help}"
     );
 
+    // A value cannot control the terminal, and a pipe gets it unchanged.
+    let value = "a\x1b]0;title\x07\nb";
+    member.run_ok(&["put", "/binary", value]);
+    let (_, shown) = start(&["get", "/binary"]).finish();
+    assert!(shown.contains(r"a\x1b]0;title\x07"), "{shown:?}");
+    assert!(member.run_ok(&["get", "/binary"]).contains(value));
+
     // Colors appear only on a terminal, and only if the user wants them.
     let doctor = member.cli_with_settings(&["doctor", "--certificates"]);
     let (_, colored) = Session::start(&script, &doctor, &[]).finish();

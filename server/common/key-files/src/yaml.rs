@@ -1,8 +1,7 @@
 //! Writes keys as a YAML map. Every scalar is quoted or a block, so that no version of YAML reads it as another type.
 
-use std::fmt::Write as _;
-
 use kvorum_admin_api::base64;
+use kvorum_admin_api::display::{escape_code_point, is_invisible};
 
 use crate::line::FileLine;
 
@@ -44,29 +43,28 @@ fn as_text(bytes: &[u8]) -> Option<&str> {
         .filter(|text| !text.contains(is_binary))
 }
 
-/// Returns `true` for a character that some parsers reject, drop or take for a line break.
-fn needs_escape(c: char) -> bool {
-    c.is_control() || "\u{2028}\u{2029}\u{feff}\u{fffe}\u{ffff}".contains(c)
-}
-
 fn inline(bytes: &[u8]) -> String {
     match as_text(bytes) {
         // Single quotes keep JSON values free of backslashes.
-        Some(text) if !text.contains(needs_escape) => format!("'{}'", text.replace('\'', "''")),
-        Some(text) => format!("\"{}\"", escape(text)),
+        Some(text) if !text.contains(is_invisible) => format!("'{}'", text.replace('\'', "''")),
+        Some(text) => quoted(text),
         None => format!("!!binary '{}'", base64::encode(bytes)),
     }
 }
 
-/// Uses only the escapes that YAML shares with JSON.
+/// Returns a scalar in double quotes, which can hold any text.
+#[must_use]
+pub fn quoted(text: &str) -> String {
+    format!("\"{}\"", escape(text))
+}
+
+/// Some parsers reject or drop invisible characters, or take them for a line break.
 fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
             '"' | '\\' | '\n' | '\r' | '\t' => escaped.extend(c.escape_default()),
-            _ if needs_escape(c) => {
-                write!(escaped, "\\u{:04x}", u32::from(c)).expect("a string has room")
-            }
+            _ if is_invisible(c) => escaped += &escape_code_point(c),
             _ => escaped.push(c),
         }
     }
@@ -75,12 +73,20 @@ fn escape(text: &str) -> String {
 
 /// Returns a block scalar if that keeps the exact bytes. Otherwise, as with CRLF, returns a string with continued lines.
 fn multiline(text: &str) -> String {
-    if text.trim().is_empty() || text.contains(|c| needs_escape(c) && !"\n\t".contains(c)) {
+    block(text, 2).unwrap_or_else(|| {
         let lines = text.split_inclusive('\n').map(|line| {
             let indentation_guard = if line.starts_with(' ') { "\\" } else { "" };
             format!("{indentation_guard}{}", escape(line))
         });
-        return format!("\"{}\"", Vec::from_iter(lines).join("\\\n  "));
+        format!("\"{}\"", Vec::from_iter(lines).join("\\\n  "))
+    })
+}
+
+/// Returns a block scalar whose lines have `indent` spaces, two more than its parent. Returns `None` if the text needs escapes.
+#[must_use]
+pub fn block(text: &str, indent: usize) -> Option<String> {
+    if text.trim().is_empty() || text.contains(|c| is_invisible(c) && !"\n\t".contains(c)) {
+        return None;
     }
 
     let indentation = if text.starts_with([' ', '\t', '\n']) {
@@ -96,8 +102,11 @@ fn multiline(text: &str) -> String {
 
     let mut block = format!("|{indentation}{chomping}");
     for line in body.split('\n') {
-        block += if line.is_empty() { "\n" } else { "\n  " };
-        block += line;
+        block.push('\n');
+        if !line.is_empty() {
+            block.extend(std::iter::repeat_n(' ', indent));
+            block += line;
+        }
     }
-    block
+    Some(block)
 }

@@ -88,8 +88,7 @@ fn connect_with_account(path: &Path) -> io::Result<UnixStream> {
 }
 
 fn is_account(name: &str) -> bool {
-    (1..=ACCOUNT_BYTES_MAX).contains(&name.len())
-        && !name.contains(kvorum_types::is_terminal_control)
+    (1..=ACCOUNT_BYTES_MAX).contains(&name.len()) && !name.contains(kvorum_types::is_invisible)
 }
 
 /// Returns the name under which the changes of an accepted client are recorded, such as `alice on kv1`. Returns `None`, and

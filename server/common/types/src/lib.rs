@@ -3,9 +3,11 @@
 #![warn(missing_docs)]
 
 mod ids;
+mod invisible;
 mod shell_quote;
 mod timestamp;
 
 pub use ids::{ClusterId, LeaseId, MemberId, ParseIdError};
-pub use shell_quote::{is_terminal_control, shell_quote};
+pub use invisible::{escape_code_point, is_invisible, visible_lines};
+pub use shell_quote::shell_quote;
 pub use timestamp::{Date, ParseTimeError, Timestamp};

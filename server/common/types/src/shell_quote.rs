@@ -1,5 +1,7 @@
 //! Quoting for printed commands, so that users can paste them, whatever names and paths they contain.
 
+use crate::invisible::{escape_code_point, is_invisible};
+
 /// Quotes a text as one shell argument. Control characters become escapes that bash, ksh and zsh understand.
 #[must_use]
 pub fn shell_quote(text: &str) -> String {
@@ -8,26 +10,16 @@ pub fn shell_quote(text: &str) -> String {
     if !text.is_empty() && !text.starts_with('=') && text.bytes().all(is_safe) {
         return text.to_owned();
     }
-    if !text.chars().any(is_terminal_control) {
+    if !text.chars().any(is_invisible) {
         return format!("'{}'", text.replace('\'', r"'\''"));
     }
 
     let escaped = text.chars().map(|c| match c {
         '\'' | '\\' => format!("\\{c}"),
-        c if is_terminal_control(c) => format!("\\u{:04x}", u32::from(c)),
+        c if is_invisible(c) => escape_code_point(c),
         c => c.to_string(),
     });
     format!("$'{}'", escaped.collect::<String>())
-}
-
-/// Returns `true` for characters that can control a terminal.
-#[must_use]
-pub fn is_terminal_control(c: char) -> bool {
-    let is_invisible = matches!(c, '\u{200b}'..='\u{200f}'
-        | '\u{2028}'..='\u{202e}'
-        | '\u{2060}'..='\u{2069}'
-        | '\u{feff}');
-    is_invisible || c.is_control()
 }
 
 #[cfg(test)]

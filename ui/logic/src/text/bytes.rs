@@ -5,6 +5,8 @@ use std::fmt::Write;
 use kvorum_admin_api::KUBERNETES_PREFIX;
 pub use kvorum_admin_api::display::escape_invisible;
 pub use kvorum_admin_api::display::escaped;
+use kvorum_admin_api::display::is_invisible;
+pub use kvorum_admin_api::display::visible_lines;
 
 /// Shown instead of a masked value.
 pub(crate) const MASKED: &str = "•••••• masked";
@@ -19,31 +21,9 @@ pub fn readable(bytes: &[u8]) -> Option<&str> {
     text.chars().all(plain).then_some(text)
 }
 
-/// Escapes bidirectional control characters, which could be used to disguise a text.
-pub fn escape_bidi(text: String) -> String {
-    if !text.contains(is_bidi_control) {
-        return text;
-    }
-
-    let mut output = String::with_capacity(text.len());
-    for c in text.chars() {
-        if is_bidi_control(c) {
-            output.extend(c.escape_unicode())
-        } else {
-            output.push(c)
-        }
-    }
-
-    output
-}
-
 /// Collapses whitespace so that a text fits on one line.
 pub fn one_line(text: &str) -> String {
     escape_invisible(text.split_ascii_whitespace().collect::<Vec<_>>().join(" "))
-}
-
-fn is_bidi_control(c: char) -> bool {
-    matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Formats a hex dump with offset, hexadecimal and ASCII columns.
@@ -128,7 +108,8 @@ pub fn shell_word(bytes: &[u8]) -> String {
         return String::from_utf8_lossy(bytes).into_owned();
     }
 
-    match readable(bytes).filter(|text| !text.contains(is_bidi_control)) {
+    let is_hidden = |c: char| is_invisible(c) && !matches!(c, '\n' | '\r' | '\t');
+    match readable(bytes).filter(|text| !text.contains(is_hidden)) {
         // Terminals interpret a pasted carriage return as Enter.
         Some(text) if text.contains('\r') => {
             let text = text.replace('\\', "\\\\").replace('\'', "\\'");
@@ -164,8 +145,6 @@ mod tests {
     fn escapes_bidi_controls() {
         assert_eq!(escaped("a\u{202e}b".as_bytes()), "a\\u{202e}b");
         assert_eq!(escaped(b"a\\xff"), "a\\\\xff");
-        let value = "\u{202e}gnp.exe\n".to_owned();
-        assert_eq!(escape_bidi(value), "\\u{202e}gnp.exe\n");
     }
 
     #[test]

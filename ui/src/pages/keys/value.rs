@@ -93,9 +93,9 @@ fn body(value: &[u8], yaml: &str, format: ValueFormat) -> AnyView {
         return view! { <p class="empty-text">"The value is empty."</p> }.into_any();
     }
 
-    let text = bytes::escape_bidi(match format {
-        ValueFormat::Yaml => yaml.to_owned(),
-        _ => String::from_utf8_lossy(value).into_owned(),
+    let text = bytes::visible_lines(match format {
+        ValueFormat::Yaml => yaml.as_bytes(),
+        _ => value,
     });
     match format {
         ValueFormat::Text | ValueFormat::Yaml => {

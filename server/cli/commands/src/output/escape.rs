@@ -1,14 +1,13 @@
 //! Escapes untrusted names, which could otherwise clear the screen or forge lines of output.
 
-use kvorum_types::{is_terminal_control, shell_quote};
+use kvorum_types::{is_invisible, shell_quote};
 
 /// Escapes all characters of a name that control a terminal or the text direction.
 pub(crate) fn escape_for_terminal(name: &str) -> String {
     let mut escaped = String::with_capacity(name.len());
     for c in name.chars() {
         match c {
-            c if c.is_control() => escaped.extend(c.escape_default()),
-            c if is_terminal_control(c) => escaped.extend(c.escape_unicode()),
+            c if is_invisible(c) => escaped.extend(c.escape_default()),
             c => escaped.push(c),
         }
     }

@@ -1,10 +1,11 @@
 //! Prints responses in the `--write-out` formats.
 
 use std::fmt::Display;
-use std::io::{self, BufWriter, Write as _};
+use std::io::{self, BufWriter, IsTerminal as _, Write as _};
 
 use kvorum_proto::etcdserverpb::ResponseHeader;
 use kvorum_proto::mvccpb::KeyValue;
+use kvorum_types::visible_lines;
 use prost::Name;
 
 use crate::failure::{BAD_FEATURE, Failure};
@@ -35,6 +36,8 @@ pub(crate) struct Printer {
     pub(crate) format: Format,
     /// Print bytes and IDs in hexadecimal.
     pub(crate) hex: bool,
+    /// A terminal would act on control bytes in a key or a value.
+    is_terminal: bool,
 }
 
 impl Printer {
@@ -44,7 +47,11 @@ impl Printer {
         let format = known
             .map(|(_, format)| *format)
             .ok_or_else(|| Failure::new(BAD_FEATURE, "unsupported output format"))?;
-        Ok(Self { format, hex })
+        Ok(Self {
+            format,
+            hex,
+            is_terminal: io::stdout().is_terminal(),
+        })
     }
 
     /// Prints a response that has no table format. `simple` and `fields` render those two formats; `fields` returns
@@ -101,6 +108,8 @@ impl Printer {
                     .iter()
                     .flat_map(|byte| format!("\\x{byte:02x}").into_bytes()),
             )
+        } else if self.is_terminal {
+            out.extend(visible_lines(bytes).into_bytes())
         } else {
             out.extend(bytes)
         }

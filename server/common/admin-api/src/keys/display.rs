@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+pub use kvorum_types::{escape_code_point, is_invisible, visible_lines};
+
 /// What [`difference`] returns for equal values.
 pub const SAME_VALUE: &str = "(same value)";
 
@@ -47,26 +49,22 @@ fn push_escaped(line: &mut String, character: char, neighbors: [char; 2]) {
         _ if character.is_ascii_control() => {
             let _ = write!(line, "\\x{:02x}", u32::from(character));
         }
-        _ if is_invisible(character) || is_lookalike || character == VISIBLE_SPACE => {
+        _ if is_inconspicuous(character) || is_lookalike || character == VISIBLE_SPACE => {
             line.extend(character.escape_unicode())
         }
         _ => line.push(character),
     }
 }
 
-/// Returns `true` for a character beyond ASCII that has no shape of its own: controls, spaces, combining accents, and
-/// Unicode's default-ignorable code points.
-#[must_use]
-pub fn is_invisible(character: char) -> bool {
-    let is_blank = character.is_control() || character.is_whitespace();
-    !character.is_ascii() && is_blank
-        || matches!(
-            character,
-            '\u{ad}' | '\u{300}'..='\u{36f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}'
-                | '\u{180b}'..='\u{180f}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}'
-                | '\u{2800}' | '\u{3099}' | '\u{309a}'
-                | '\u{3164}' | '\u{fe00}'..='\u{fe0f}' | '\u{feff}' | '\u{ffa0}' | '\u{e0000}'..='\u{e0fff}'
-        )
+/// Returns `true` for a character by which two texts could differ unnoticed: an invisible one, a space beyond ASCII, or a
+/// mark that joins the character before it.
+fn is_inconspicuous(character: char) -> bool {
+    let is_space = character.is_whitespace() && character != ' ' || character == '\u{2800}';
+    let is_mark = matches!(
+        character,
+        '\u{300}'..='\u{36f}' | '\u{3099}' | '\u{309a}' | '\u{fe00}'..='\u{fe0f}'
+    );
+    is_invisible(character) || is_space || is_mark
 }
 
 /// Lists keys on one line, and counts those of `total` that are not among them, as in `a, b, and 7 more`.
@@ -213,7 +211,7 @@ pub fn char_start(value: &[u8], position: usize) -> usize {
 /// Escapes the invisible characters, except spaces, tabs and line feeds.
 #[must_use]
 pub fn escape_invisible(text: String) -> String {
-    let is_hidden = |c: char| is_invisible(c) || c.is_control() && !matches!(c, '\t' | '\n');
+    let is_hidden = |c: char| is_inconspicuous(c) && !matches!(c, '\t' | '\n');
     if !text.contains(is_hidden) {
         return text;
     }

@@ -16,7 +16,7 @@ use kvorum_proto::kvorumpb::{
     ClientKey, RoleGrant, RoleInterval, TokenRole, UserAdd, UserPassword, UserRole,
 };
 use kvorum_proto::{AuditOperation, prefix_range_end};
-use kvorum_types::is_terminal_control;
+use kvorum_types::is_invisible;
 
 use crate::context::Admin;
 use crate::{removal, users};
@@ -186,7 +186,7 @@ pub(super) fn describe_permissions(permissions: &[Permission]) -> String {
 fn prefix_end(prefix: &str) -> Result<Vec<u8>, AdminError> {
     let is_valid = prefix.len() <= PREFIX_BYTES_MAX
         && prefix.trim() == prefix
-        && !prefix.contains(is_terminal_control);
+        && !prefix.contains(is_invisible);
     let range_end = prefix_range_end(prefix.as_bytes()).filter(|_| is_valid);
     range_end.ok_or_else(|| {
         AdminError::unprocessable(format!(

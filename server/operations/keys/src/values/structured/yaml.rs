@@ -1,6 +1,7 @@
 //! YAML writer with kubectl's layout. Strings are quoted wherever a parser could read them as another type.
 
-use std::fmt::Write as _;
+use kvorum_key_files::yaml::{block, quoted};
+use kvorum_types::is_invisible;
 
 use super::Node;
 
@@ -107,57 +108,16 @@ impl YamlWriter {
             return;
         }
 
-        if let Some(indent) = indent
-            && is_block(text)
-        {
-            let lines = text.trim_end_matches('\n');
-            self.text.push_str(match text.len() - lines.len() {
-                0 => "|-",
-                1 => "|",
-                _ => "|+",
-            });
-
-            let text = text.strip_suffix('\n').unwrap_or(text);
-            for line in text.split('\n') {
-                match line {
-                    "" => self.text.push('\n'),
-                    line => {
-                        self.new_line(indent.max(2));
-                        self.text.push_str(line);
-                    }
-                }
-            }
-
-            return;
-        }
-
-        self.text.push('"');
-        for c in text.chars() {
-            match c {
-                '"' | '\\' => self.text.extend(['\\', c]),
-                '\n' => self.text.push_str("\\n"),
-                '\r' => self.text.push_str("\\r"),
-                '\t' => self.text.push_str("\\t"),
-                // Includes bidirectional control characters, which reorder adjacent text.
-                c if !is_printable(c) => {
-                    let _ = write!(self.text, "\\u{:04x}", u32::from(c));
-                }
-                c => self.text.push(c),
-            }
-        }
-
-        self.text.push('"');
+        // A block that begins with white space would have to state its indentation, which depends on its parent.
+        let has_lines = text.trim_end_matches('\n').contains('\n');
+        let indent = indent.filter(|_| has_lines && !text.starts_with([' ', '\n', '\t']));
+        let lines = indent.and_then(|indent| block(text, indent.max(2)));
+        self.text.push_str(&lines.unwrap_or_else(|| quoted(text)));
     }
 
     fn is_full(&self) -> bool {
         self.text.len() >= self.bytes_max
     }
-}
-
-/// Returns `true` for visible characters that do not affect text direction.
-fn is_printable(c: char) -> bool {
-    !c.is_control()
-        && !matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
 }
 
 /// Returns `true` if a string needs no quotes.
@@ -177,7 +137,7 @@ fn is_plain(text: &str) -> bool {
         && !text.ends_with([' ', ':'])
         && !text.contains(": ")
         && !text.contains(" #")
-        && text.chars().all(is_printable)
+        && !text.contains(is_invisible)
         && !KEYWORDS.contains(&text.to_ascii_lowercase().as_str())
         && !looks_like_number(text)
 }
@@ -196,14 +156,4 @@ fn looks_like_number(text: &str) -> bool {
     let is_time = digits.contains([':', '-']) && digits.chars().all(is_time_char);
     digits.starts_with(|c: char| c.is_ascii_digit() || c == '.')
         && (is_special || is_time || digits.parse::<f64>().is_ok())
-}
-
-/// Returns `true` if a string can be written as a literal block, which supports no escapes and treats leading spaces as
-/// indentation.
-fn is_block(text: &str) -> bool {
-    text.trim_end_matches('\n').contains('\n')
-        && !text.starts_with([' ', '\n', '\t'])
-        && text
-            .chars()
-            .all(|c| is_printable(c) || matches!(c, '\n' | '\t'))
 }
