@@ -11,6 +11,8 @@
 //!
 //! An explicit retention keeps a period or a number of revisions, on etcd's schedule. (etcd:
 //! server/etcdserver/api/v3compactor) A period is an [`age`], so it does not start again with the process.
+//!
+//! Either gives way before a write is rejected: see [`for_space`] and [`DiskShortage`].
 
 mod age;
 #[cfg(test)]
@@ -37,6 +39,8 @@ const BEYOND_BUDGET: Duration = Duration::from_hours(1);
 const BEYOND_HALF_CAPACITY: Duration = Duration::from_mins(5);
 /// A step is a limit divided by this.
 const STEPS: u64 = 8;
+/// Disk space for puts below which their rejection is so near that an explicit retention gives way, in bytes.
+const LAST_DISK_BYTES: u64 = 64 << 20;
 
 /// Longest time between two compactions by a period.
 const PERIOD_INTERVAL_MAX: Duration = Duration::from_hours(1);
@@ -94,6 +98,51 @@ pub struct Situation {
     pub budget: Option<Usage>,
     /// Size of the whole store at which this member rejects puts.
     pub capacity: Usage,
+    /// True while an earlier compaction has records to remove, which the sizes still include.
+    pub is_removing: bool,
+}
+
+/// What a member knows when its store has grown by much of the disk space that is left.
+#[derive(Clone, Copy, Debug)]
+pub struct DiskShortage {
+    /// Compact revision.
+    pub compacted: i64,
+    /// Revision at which that growth began.
+    pub grown_from: i64,
+    /// Disk space that is left for puts, in bytes.
+    pub put_space_bytes: u64,
+    /// True if this member's disk is full.
+    pub is_full: bool,
+    /// True unless the voters with space are a majority.
+    pub is_needed: bool,
+    /// True if this member has no vote.
+    pub is_learner: bool,
+}
+
+/// Response to a [`DiskShortage`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskRelief {
+    /// Compact at this revision.
+    CompactAt(i64),
+    /// Compact [for space](for_space), against the retention.
+    GiveWay,
+}
+
+impl DiskShortage {
+    /// Decides what the history gives up for this disk, if anything.
+    #[must_use]
+    pub fn relief(&self, policy: CompactionPolicy) -> Option<DiskRelief> {
+        // The history is the whole cluster's. It is not given up for a disk that is full already, and that no write needs.
+        let is_dispensable = self.is_learner || (self.is_full && !self.is_needed);
+        if is_dispensable || self.grown_from <= self.compacted.max(1) {
+            return None;
+        }
+
+        if policy == CompactionPolicy::BySize {
+            return Some(DiskRelief::CompactAt(self.grown_from));
+        }
+        (self.is_needed && self.put_space_bytes < LAST_DISK_BYTES).then_some(DiskRelief::GiveWay)
+    }
 }
 
 /// Schedule of automatic compactions.
@@ -170,6 +219,7 @@ impl Compactor {
                     .then(|| age.last_old(history, situation, current))
                     .transpose()?
             }
+            Schedule::BySize { .. } if situation.is_removing => None,
             Schedule::BySize {
                 beyond_budget,
                 beyond_half_capacity,
@@ -262,8 +312,23 @@ impl Limit {
     }
 }
 
+/// Returns the compaction that makes space for writes that do not fit, whatever the age of the history.
+pub fn for_space(policy: CompactionPolicy, history: &impl History) -> i64 {
+    if policy != CompactionPolicy::BySize {
+        return oldest_step(history);
+    }
+
+    // With `auto`, a few minutes of writes have filled the store, so a small step would soon make them wait again.
+    history.read(|store| halfway(store.compacted(), store.current()))
+}
+
+/// Returns the revision at which the older half of the history is compacted; `current` if only one revision is left.
+fn halfway(compacted: i64, current: i64) -> i64 {
+    current - (current - compacted.max(0)) / 2
+}
+
 /// Returns the revision at which a compaction removes the oldest step of the history, whatever its age.
-pub fn oldest_step(history: &impl History) -> i64 {
+fn oldest_step(history: &impl History) -> i64 {
     let (compacted, current, usage) =
         history.read(|store| (store.compacted(), store.current(), store.history_usage()));
 

@@ -143,6 +143,7 @@ impl Host {
             is_leader: self.is_leader,
             budget: self.budget,
             capacity: self.capacity,
+            is_removing: false,
         };
 
         let mut compactor = self.compactor.clone();
@@ -492,4 +493,49 @@ fn oldest_steps_remove_all_history_in_the_end() {
         }
     }
     assert!(!host.store.has_removable_history());
+}
+
+#[test]
+fn halving_converges_on_current_revision() {
+    for current in [1, 2, 3, 1000, i64::MAX] {
+        let mut compacted = -1;
+        let mut steps = 0;
+        while compacted < current {
+            let next = halfway(compacted, current);
+            assert!(compacted < next && next <= current);
+            compacted = next;
+            steps += 1;
+        }
+        assert!(steps <= 64);
+    }
+}
+
+#[test]
+fn history_gives_way_only_for_a_disk_that_matters() {
+    use super::DiskRelief::{CompactAt, GiveWay};
+
+    let explicit = CompactionPolicy::Retain(Retention::Revisions(1000));
+    let relief = |change: fn(&mut DiskShortage)| {
+        let mut shortage = DiskShortage {
+            compacted: 5,
+            grown_from: 9,
+            put_space_bytes: 1 << 20,
+            is_full: false,
+            is_needed: true,
+            is_learner: false,
+        };
+        change(&mut shortage);
+        [CompactionPolicy::BySize, explicit].map(|policy| shortage.relief(policy))
+    };
+
+    let only_auto = [Some(CompactAt(9)), None];
+    assert_eq!(relief(|_| {}), [Some(CompactAt(9)), Some(GiveWay)]);
+    assert_eq!(relief(|disk| disk.put_space_bytes = 1 << 30), only_auto);
+    assert_eq!(relief(|disk| disk.is_needed = false), only_auto);
+    assert_eq!(relief(|disk| disk.is_learner = true), [None; 2]);
+    assert_eq!(relief(|disk| disk.compacted = 9), [None; 2]);
+    assert_eq!(
+        relief(|disk| (disk.is_full, disk.is_needed) = (true, false)),
+        [None; 2]
+    );
 }

@@ -6,7 +6,9 @@ use kvorum_admin_api::QuotaSource;
 use kvorum_admin_api::space::disk_budget;
 use kvorum_core::Error;
 use kvorum_core::auth::AuthInfo;
-use kvorum_core::compactor::{self, CompactionPolicy, Compactor, HISTORY_BUDGET, Situation};
+use kvorum_core::compactor::{
+    self, CompactionPolicy, Compactor, DiskRelief, DiskShortage, HISTORY_BUDGET, Situation,
+};
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::mvcc::{MvccStore, Usage};
 
@@ -25,8 +27,6 @@ const FIRST_POLL_DELAY_MAX: Duration = Duration::from_secs(30);
 const SPACE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Delay after a failed compaction at the quota.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Disk space for puts below which their rejection is so near that an explicit retention gives way, in bytes.
-const LAST_DISK_BYTES: u64 = 64 << 20;
 /// Time for which a shortened retention is reported.
 const SHORTENING_REPORT: Duration = Duration::from_hours(24);
 
@@ -68,19 +68,20 @@ pub async fn run(handle: MemberHandle) {
 async fn compact_for_disk(handle: &MemberHandle, policy: CompactionPolicy) {
     let mut requests = handle.shared.disk_pressure.compact_to.subscribe();
     while requests.changed().await.is_ok() {
-        let revision = *requests.borrow_and_update();
+        let grown_from = *requests.borrow_and_update();
+        let shortage = DiskShortage {
+            grown_from,
+            compacted: handle.status().compact_revision,
+            put_space_bytes: handle.put_space_bytes(),
+            is_full: handle.shared.disk.is_full(),
+            is_needed: !handle.has_majority_with_space(),
+            is_learner: handle.is_learner(),
+        };
 
-        // The history is the whole cluster's. It is not given up for a disk that is full already, and that no write needs.
-        let is_dispensable = handle.is_learner()
-            || (handle.shared.disk.is_full() && handle.has_majority_with_space());
-        if is_dispensable || revision <= handle.status().compact_revision.max(1) {
-            continue;
-        }
-
-        if policy == CompactionPolicy::BySize {
-            compact(handle, revision, false).await;
-        } else if handle.put_space_bytes() < LAST_DISK_BYTES && !handle.has_majority_with_space() {
-            handle.begin_giving_way();
+        match shortage.relief(policy) {
+            Some(DiskRelief::CompactAt(revision)) => _ = compact(handle, revision, false).await,
+            Some(DiskRelief::GiveWay) => _ = handle.begin_giving_way(),
+            None => {}
         }
     }
 }
@@ -93,11 +94,6 @@ async fn run_policy(handle: &MemberHandle, policy: CompactionPolicy) {
     let mut pause = compactor.poll_interval().min(FIRST_POLL_DELAY_MAX);
     while !handle.shared.is_stopping() {
         sleep(std::mem::replace(&mut pause, compactor.poll_interval())).await;
-
-        // The sizes still include what that compaction removes.
-        if policy == CompactionPolicy::BySize && handle.shared.store.compactions().is_pending() {
-            continue;
-        }
 
         let situation = situation(handle);
         let history = MemberHistory(handle.clone());
@@ -136,17 +132,13 @@ fn situation(handle: &MemberHandle) -> Situation {
         uptime: Duration::from_millis(handle.uptime_ms()),
         time: handle.time(),
         is_leader: handle.is_leader(),
+        is_removing: handle.shared.store.compactions().is_pending(),
         budget: has_budget.then_some(HISTORY_BUDGET),
         capacity: Usage {
             data_bytes,
             index_bytes: handle.shared.options.index_bytes_max as u64,
         },
     }
-}
-
-/// Returns the revision at which the older half of the history is compacted; `current` if only one revision is left.
-fn halfway(compacted: i64, current: i64) -> i64 {
-    current - (current - compacted.max(0)) / 2
 }
 
 impl MemberHandle {
@@ -216,35 +208,24 @@ impl MemberHandle {
         let settings = &self.shared.settings;
         let policy = settings.compaction();
 
-        // With `auto`, a few minutes of writes have filled the store, so a small step would soon make them wait again.
-        if policy == CompactionPolicy::BySize {
-            let status = self.status();
-            return compact(
-                self,
-                halfway(status.compact_revision, status.revision),
-                true,
-            )
-            .await;
-        }
-
         let history = MemberHistory(self.clone());
-        let planning = spawn_blocking(move || compactor::oldest_step(&history));
+        let planning = spawn_blocking(move || compactor::for_space(policy, &history));
         let Ok(revision) = planning.await else {
             return false;
         };
 
-        tracing::warn!(
-            revision,
-            "auto-compaction-retention does not fit; compacting newer history to keep accepting writes"
-        );
-        self.shared
-            .store
-            .compactions()
-            .record_shortening(Shortening {
+        if policy != CompactionPolicy::BySize {
+            tracing::warn!(
+                revision,
+                "auto-compaction-retention does not fit; compacting newer history to keep accepting writes"
+            );
+            let compactions = self.shared.store.compactions();
+            compactions.record_shortening(Shortening {
                 time: std::time::Instant::now(),
                 policy,
                 quota_bytes: settings.quota_bytes(),
             });
+        }
         compact(self, revision, true).await
     }
 }
@@ -263,26 +244,6 @@ async fn compact(handle: &MemberHandle, revision: i64, physical: bool) -> bool {
         Err(error) => {
             tracing::warn!(revision, %error, "failed auto compaction; will retry later");
             false
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn halving_converges_on_current_revision() {
-        for current in [1, 2, 3, 1000, i64::MAX] {
-            let mut compacted = -1;
-            let mut steps = 0;
-            while compacted < current {
-                let next = halfway(compacted, current);
-                assert!(compacted < next && next <= current);
-                compacted = next;
-                steps += 1;
-            }
-            assert!(steps <= 64);
         }
     }
 }
