@@ -13,6 +13,7 @@ use kvorum_tests::requests::{get, op, put, txn};
 use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::tls::Files;
 use kvorum_tests::until::{until, within};
+use kvorum_types::Timestamp;
 use serde_json::{Value, json};
 
 /// Bodies that read and write the key `/shop/a`.
@@ -121,6 +122,59 @@ fn failing_instance_warns_until_it_works_or_is_dismissed() {
 
     first.run_ok(&["app", "update", "reader", "--prefix=/shop/", "--read-write"]);
     wait_for_status(&["gateway at"], &[denied]);
+}
+
+#[test]
+#[ignore = "slow tier: long"]
+fn dismissals_are_converted_and_concurrent_ones_all_count() {
+    const HOSTS: std::ops::Range<u8> = 21..27;
+    if program_or_skip("curl").is_none() {
+        return;
+    }
+    let dir = TestDir::new("instances-dismissals");
+    let member = Member::with_ca(&dir, "a").started();
+    let files = member.issue(&dir.path().join("till"), "till", &["--prefix=/other/"]);
+    let serial = activity(&member, "till")["certificates"][0]["certificate"]["serial"].take();
+
+    let count_failures = |is_dismissed: bool| {
+        for host in HOSTS {
+            curl(host, &member.url(), &curl_flags(&files), WRITE);
+        }
+        let till = activity(&member, "till");
+        let instances = till["instances"].as_array().expect("a list").iter();
+        instances
+            .filter(|instance| instance["failure"]["is_dismissed"] == is_dismissed)
+            .count()
+    };
+    let wait_for_all = |is_dismissed: bool| {
+        let waited = within(Duration::from_mins(3), Duration::from_secs(1), || {
+            let count = count_failures(is_dismissed);
+            (count == HOSTS.len()).then_some(()).ok_or(count)
+        });
+        waited.expect("all instances are in that state");
+    };
+    wait_for_all(false);
+
+    // The first one is dismissed as in 0.5.0.
+    let (now_ms, serial) = (Timestamp::now().unix_ms(), serial.as_str().expect("text"));
+    let entry = format!("instance {now_ms} write 127.0.0.21 {serial} till");
+    let setting = format!("dismissed-advice={}", json!(["no-backups", entry]));
+    member.run_ok(&["config", "set", &setting]);
+    until(|| {
+        let settings = member.run_ok(&["config", "list", "--json"]);
+        let is_converted = settings.contains("no-backups") && !settings.contains("127.0.0.21");
+        is_converted.then_some(()).ok_or(settings)
+    });
+
+    let commands = HOSTS.skip(1).map(|host| {
+        let address = format!("--address=127.0.0.{host}");
+        let mut command = member.cli(&["app", "dismiss", "till", &address]);
+        command.spawn().expect("it starts")
+    });
+    for mut command in Vec::from_iter(commands) {
+        assert!(command.wait().expect("it has started").success());
+    }
+    wait_for_all(true);
 }
 
 #[tokio::test(flavor = "multi_thread")]

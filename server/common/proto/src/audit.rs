@@ -100,6 +100,8 @@ operations! {
     // Settings and maintenance
     SettingChanged "setting changed",
     SettingUnset "setting unset",
+    WarningDismissed "warning dismissed",
+    WarningRestored "warning restored",
     NotificationChannelTested "notification channel tested",
     HistoryCompacted "history compacted",
     DatabaseDefragmented "database defragmented",

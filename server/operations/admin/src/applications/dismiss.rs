@@ -7,17 +7,17 @@ use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::instances::{AttemptKind, DismissInstanceRequest, Instance};
 use kvorum_core::ca::CaState;
 use kvorum_member::settings::ChangeAuthor;
-use kvorum_member::{AdminError, AuthInfo};
+use kvorum_member::{AdminError, AuthInfo, MemberHandle};
 use kvorum_pki::Serial;
+use kvorum_proto::AuditOperation;
 use tokio::time::sleep;
 
 use super::dismissals::Dismissal;
 use super::instances;
 use crate::audit::Actor;
 use crate::context::Admin;
-use crate::settings;
 
-/// Number of dismissals that are kept. The oldest gives way, so that the setting stays within its size.
+/// Number of dismissals that are kept. The oldest gives way, so that the record stays within its size.
 const DISMISSALS_MAX: usize = 100;
 /// Interval between searches for dismissals whose instance works again.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -30,32 +30,63 @@ pub async fn dismiss(
     actor: Actor,
     request: DismissInstanceRequest,
 ) -> Result<(), AdminError> {
-    let member = &admin.member;
     let selected = select(&admin, &request).await?;
+    let operation = if request.is_dismissed {
+        AuditOperation::WarningDismissed
+    } else {
+        AuditOperation::WarningRestored
+    };
+    let addresses = selected.iter().map(|(instance, ..)| &*instance.address);
+    let detail = match Vec::from_iter(addresses)[..] {
+        [address] => format!("{} at {address}", request.name),
+        ref several => format!("{} instances of {}", several.len(), request.name),
+    };
 
-    let mut dismissals = Dismissal::all(member);
+    let change = async move |admin: Admin, actor: Actor| {
+        let author = ChangeAuthor {
+            auth_info: actor.auth_info,
+            name: actor.name,
+            source: actor.source,
+        };
+        let edit = |dismissals: &mut _| apply(&admin.member, &request, &selected, dismissals);
+        Dismissal::change(&admin.member, &author, edit).await
+    };
+    admin.audited(actor, operation, detail, change).await
+}
+
+fn apply(
+    member: &MemberHandle,
+    request: &DismissInstanceRequest,
+    selected: &[(Instance, AttemptKind, Option<String>)],
+    dismissals: &mut Vec<Dismissal>,
+) {
     let users = member.auth().store();
     dismissals.retain(|dismissal| users.user(&dismissal.user).is_some());
 
     for (instance, kind, series) in selected {
         let new = Dismissal {
             address: request.address.as_ref().map(|_| instance.address.clone()),
-            user: instance.user,
-            series,
-            kind,
+            user: instance.user.clone(),
+            series: series.clone(),
+            kind: *kind,
             unix_ms: member.time().now.unix_ms(),
         };
         dismissals.retain(|old| {
             let is_replaced =
-                !request.is_dismissed || (old.address == new.address && old.hides(kind));
+                !request.is_dismissed || (old.address == new.address && old.hides(*kind));
             !(is_replaced && old.covers(&new.user, &instance.address, new.series.as_deref()))
         });
         dismissals.extend(request.is_dismissed.then_some(new));
     }
     dismissals.drain(..dismissals.len().saturating_sub(DISMISSALS_MAX));
+}
 
-    let changes = Dismissal::replace_all(member, &dismissals);
-    settings::update(&admin, &actor, changes).await
+fn own_author(member: &MemberHandle) -> ChangeAuthor {
+    ChangeAuthor {
+        auth_info: AuthInfo::internal(),
+        name: "kvorum".to_owned(),
+        source: member.identity().name.clone(),
+    }
 }
 
 /// Deletes each dismissal whose instance this member has seen work again. Never completes.
@@ -67,6 +98,12 @@ pub(crate) async fn expire_dismissals(admin: &Admin) {
         sleep(INTERVAL).await;
         if Dismissal::all(member).is_empty() {
             continue;
+        }
+
+        if member.is_leader()
+            && let Err(error) = Dismissal::convert(member, &own_author(member)).await
+        {
+            tracing::debug!(%error, "failed to convert the dismissals, retrying");
         }
 
         // A dismissal can stay for years, so the others are queried only after a success on this member.
@@ -94,18 +131,8 @@ async fn delete_spent(admin: &Admin) -> Result<bool, AdminError> {
         return Ok(false);
     }
 
-    // The whole setting is replaced, so this member must have its latest value.
-    member.read_barrier().await?;
-    let mut dismissals = Dismissal::all(member);
-    dismissals.retain(|dismissal| !spent.contains(dismissal));
-
-    let author = ChangeAuthor {
-        auth_info: AuthInfo::internal(),
-        name: "kvorum".to_owned(),
-        source: member.identity().name.clone(),
-    };
-    let changes = Dismissal::replace_all(member, &dismissals);
-    member.settings().update(&author, &changes).await?;
+    let delete = |all: &mut Vec<Dismissal>| all.retain(|dismissal| !spent.contains(dismissal));
+    Dismissal::change(member, &own_author(member), delete).await?;
     Ok(true)
 }
 

@@ -1,21 +1,26 @@
 //! Dismissed warnings about failing instances.
 //!
-//! They are entries of the setting `dismissed-advice`, beside the names of checks.
+//! They are one versioned record. Before feature level 4, they are entries of the setting `dismissed-advice`, where members of
+//! 0.5.0 read them.
 
 use std::fmt;
 
 use kvorum_admin_api::instances::AttemptKind;
 use kvorum_admin_api::settings::SettingChanges;
-use kvorum_member::MemberHandle;
+use kvorum_core::feature_level::FeatureLevel;
+use kvorum_member::settings::{ChangeAuthor, SettingsError};
+use kvorum_member::{AdminError, MemberHandle};
 use kvorum_settings::DISMISSED_ADVICE;
+use serde::{Deserialize, Serialize};
 
-/// First word of an entry.
+const RECORD: &str = "dismissals";
+/// First word of an entry of the setting.
 const TAG: &str = "instance";
-/// Stands for any address, and for no certificate.
+/// Stands in an entry for any address, and for no certificate.
 const NONE: &str = "-";
 
 /// Dismissal of the present failure of one instance, or of all instances with one certificate.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Dismissal {
     pub(super) user: String,
     /// `None` for all addresses.
@@ -30,20 +35,94 @@ pub(super) struct Dismissal {
 
 impl Dismissal {
     pub(super) fn all(member: &MemberHandle) -> Vec<Self> {
+        Self::with_version(member).1
+    }
+
+    /// Returns the version of the record, which is 0 until the setting is converted, and the dismissals.
+    fn with_version(member: &MemberHandle) -> (u64, Vec<Self>) {
+        match member.settings().record(RECORD) {
+            Some((version, json)) => (version, serde_json::from_slice(&json).unwrap_or_default()),
+            None => (0, Self::in_setting(member)),
+        }
+    }
+
+    /// Edits the dismissals. If another member has changed them meanwhile, edits those.
+    pub(super) async fn change(
+        member: &MemberHandle,
+        author: &ChangeAuthor,
+        edit: impl Fn(&mut Vec<Self>),
+    ) -> Result<(), AdminError> {
+        loop {
+            member.read_barrier().await?;
+            let (version, mut dismissals) = Self::with_version(member);
+            edit(&mut dismissals);
+            if !has_record_format(member) {
+                return Self::write_setting(member, author, &dismissals).await;
+            }
+
+            let json = serde_json::to_vec(&dismissals).unwrap_or_default();
+            match member
+                .settings()
+                .put_record(RECORD, version, json.into())
+                .await
+            {
+                Err(SettingsError::RecordChanged) => {}
+                result => return Ok(result.map(drop)?),
+            }
+        }
+    }
+
+    /// Moves the dismissals from the setting into the record, if the feature level allows that.
+    pub(super) async fn convert(
+        member: &MemberHandle,
+        author: &ChangeAuthor,
+    ) -> Result<(), AdminError> {
+        if has_record_format(member) && !Self::in_setting(member).is_empty() {
+            Self::change(member, author, |_| {}).await?;
+            Self::write_setting(member, author, &[]).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn covers(&self, user: &str, address: &str, series: Option<&str>) -> bool {
+        self.user == user
+            && self.address.as_ref().is_none_or(|own| own == address)
+            && self.series.as_deref() == series
+    }
+
+    /// Returns `true` if it hides failures of this kind. Reads and writes share a warning, and often a cause.
+    pub(super) fn hides(&self, kind: AttemptKind) -> bool {
+        (self.kind == AttemptKind::Connection) == (kind == AttemptKind::Connection)
+    }
+}
+
+fn has_record_format(member: &MemberHandle) -> bool {
+    member.feature_level().level >= FeatureLevel::V0_6
+}
+
+/// The format of feature levels 2 and 3.
+impl Dismissal {
+    fn in_setting(member: &MemberHandle) -> Vec<Self> {
         let entries = member.settings().view().list(DISMISSED_ADVICE);
         let entries = entries.iter();
         entries.filter_map(|entry| Self::parse(entry)).collect()
     }
 
-    /// Returns the change that replaces all dismissals, and keeps the other entries.
-    pub(super) fn replace_all(member: &MemberHandle, dismissals: &[Self]) -> SettingChanges {
+    /// Replaces all dismissals in the setting, and keeps its other entries.
+    async fn write_setting(
+        member: &MemberHandle,
+        author: &ChangeAuthor,
+        dismissals: &[Self],
+    ) -> Result<(), AdminError> {
         let entries = member.settings().view().list(DISMISSED_ADVICE);
         let checks = entries.into_iter();
         let checks = checks.filter(|entry| Self::parse(entry).is_none());
         let entries = checks.chain(dismissals.iter().map(ToString::to_string));
 
         let value = serde_json::Value::from_iter(entries).to_string();
-        SettingChanges::default().set(DISMISSED_ADVICE, value)
+        let changes = SettingChanges::default().set(DISMISSED_ADVICE, value);
+        member.settings().update(author, &changes).await?;
+        Ok(())
     }
 
     /// Returns `None` for another kind of entry.
@@ -67,17 +146,6 @@ impl Dismissal {
             kind,
             unix_ms: unix_ms.parse().ok()?,
         })
-    }
-
-    pub(super) fn covers(&self, user: &str, address: &str, series: Option<&str>) -> bool {
-        self.user == user
-            && self.address.as_ref().is_none_or(|own| own == address)
-            && self.series.as_deref() == series
-    }
-
-    /// Returns `true` if it hides failures of this kind. Reads and writes share a warning, and often a cause.
-    pub(super) fn hides(&self, kind: AttemptKind) -> bool {
-        (self.kind == AttemptKind::Connection) == (kind == AttemptKind::Connection)
     }
 }
 

@@ -57,6 +57,8 @@ pub(super) const fn attempt(operation: Op) -> &'static str {
         Op::RecoveryFinished => "finish recovery",
         Op::SettingChanged => "change setting",
         Op::SettingUnset => "unset setting",
+        Op::WarningDismissed => "dismiss warning",
+        Op::WarningRestored => "restore warning",
         Op::NotificationChannelTested => "test notification channel",
         Op::HistoryCompacted => "compact history",
         Op::DatabaseDefragmented => "defragment database",
