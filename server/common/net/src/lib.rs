@@ -7,6 +7,7 @@
 //! The client behaves like curl: it honors `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY`, and trusts the
 //! host's CA bundle.
 
+mod accept_encoding;
 mod dial;
 mod pool;
 mod progress;
@@ -15,6 +16,7 @@ pub mod stream_socket;
 mod tls;
 mod unauthenticated;
 
+pub use accept_encoding::accepts_encoding;
 pub use dial::{connect, connect_to_any, first_success, resolve, resolve_blocking};
 pub use request::{Client, RequestError, send};
 pub use tls::{RootsError, tls_config};

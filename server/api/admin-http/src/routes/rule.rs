@@ -171,7 +171,7 @@ impl RouteRule {
             caller.ok_or_else(|| AdminError::new(ErrorCode::Internal, "request has no caller"))?;
 
         let should_compress =
-            self.route.is_compressed && compression::accepts(&head.headers, "gzip");
+            self.route.is_compressed && kvorum_net::accepts_encoding(&head.headers, "gzip");
         let bytes_max = (self.body_bytes_max)(&console);
         let admission = Admission::current().relying_on(peer.key.as_deref(), caller.root_user());
 

@@ -26,7 +26,7 @@ pub(super) async fn scrape(
 ) -> Response<Bytes> {
     let handle = cx.handle.clone();
     let metrics = Arc::clone(&cx.metrics);
-    let gzip = accepts_gzip(headers);
+    let gzip = kvorum_net::accepts_encoding(headers, "gzip");
     let rendering = tokio::task::spawn_blocking(move || {
         // The work continues if the scraper disconnects, so it owns the permit.
         let _permit = permit;
@@ -67,34 +67,4 @@ fn body(handle: &MemberHandle, gzip: bool) -> io::Result<Bytes> {
     let mut encoder = GzEncoder::new(Vec::with_capacity(16 * 1024), Compression::fast());
     encoder.write_all(text.as_bytes())?;
     Ok(encoder.finish()?.into())
-}
-
-/// Returns `true` if `Accept-Encoding` lists gzip with a nonzero quality.
-fn accepts_gzip(headers: &HeaderMap) -> bool {
-    let lists = headers.get_all(header::ACCEPT_ENCODING).iter();
-    lists.filter_map(|list| list.to_str().ok()).any(|list| {
-        let list = list.to_ascii_lowercase();
-        let mut items = list.split(',').map(str::trim);
-        items.any(|item| item.starts_with("gzip") && !item.ends_with("q=0"))
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn parses_accept_encoding() {
-        let accepts = |list: &'static str| {
-            let mut headers = HeaderMap::new();
-            headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static(list));
-            accepts_gzip(&headers)
-        };
-        assert!(accepts("gzip"));
-        assert!(accepts("zstd, deflate;q=0.5, GZIP;q=0.1"));
-        assert!(!accepts("gzip;q=0"));
-        assert!(!accepts("zstd"));
-        assert!(!accepts(""));
-        assert!(!accepts_gzip(&HeaderMap::new()));
-    }
 }

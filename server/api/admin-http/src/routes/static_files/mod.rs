@@ -12,7 +12,7 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 
-use crate::web::compression::accepts;
+use kvorum_net::accepts_encoding;
 
 #[cfg(not(embedded_files))]
 use from_disk::{MANUAL, console_files};
@@ -133,8 +133,8 @@ impl Asset {
     /// Returns the smallest copy that the client accepts.
     fn best_encoding(&self, request: &HeaderMap) -> (&'static [u8], Option<&'static str>) {
         match (self.brotli, self.gzip) {
-            (Some(bytes), _) if accepts(request, "br") => (bytes, Some("br")),
-            (_, Some(bytes)) if accepts(request, "gzip") => (bytes, Some("gzip")),
+            (Some(bytes), _) if accepts_encoding(request, "br") => (bytes, Some("br")),
+            (_, Some(bytes)) if accepts_encoding(request, "gzip") => (bytes, Some("gzip")),
             _ => (self.plain, None),
         }
     }
