@@ -1,21 +1,28 @@
 //! Metrics history, leader changes, slow requests and disk usage.
 
+mod commit_stages;
+mod disk_usage;
 pub mod events;
 mod latency;
+mod leader_changes;
 mod rate;
 mod series;
+mod slow_requests;
 mod traffic;
 
+pub use commit_stages::CommitStages;
+pub use disk_usage::{DiskReport, PrefixUsage, StorageUsage};
 pub use latency::Latency;
+pub use leader_changes::{LeaderChange, LeaderChangeCause};
 pub use rate::Rate;
 pub use series::Series;
+pub use slow_requests::{ClientOrigin, SlowRequest};
 pub use traffic::{TrafficEntry, TrafficRates, TrafficReport};
 
 use kvorum_types::MemberId;
 use serde::{Deserialize, Serialize};
 
-use crate::availability::OutageCause;
-use crate::{ByteString, MemberReport};
+use crate::MemberReport;
 
 /// Metrics of all members over a time span.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -357,179 +364,6 @@ impl RoundTrip {
     pub fn is_to(self, member_id: MemberId) -> bool {
         member_id.0 & 0xffff == u64::from(self.peer)
     }
-}
-
-/// Stages of a write, in order.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct CommitStages<T> {
-    /// From arrival until the write is passed to the log. Only the leader records its history, and measures forwarded
-    /// writes from their arrival at the leader.
-    pub waiting: T,
-    /// Until the write is durable in this member's log.
-    pub log_sync: T,
-    /// Additional time until it is durable on a majority.
-    pub replication: T,
-    /// From commit until it is applied.
-    pub apply: T,
-}
-
-/// Leader change.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct LeaderChange {
-    /// Term of the new leader.
-    pub term: u64,
-    /// Time of the election, in Unix milliseconds.
-    pub unix_ms: u64,
-    /// Name of the new leader, or its ID if the name is unknown.
-    pub leader: String,
-    /// Name or ID of the previous leader; empty if there was none or it is unknown.
-    pub previous: String,
-    /// Time without a leader, in milliseconds; `None` if it is unknown.
-    pub leaderless_ms: Option<u64>,
-    /// Why the leader changed.
-    pub cause: LeaderChangeCause,
-}
-
-/// Reason for a leader change.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(rename_all = "snake_case")]
-pub enum LeaderChangeCause {
-    /// No reachable member recorded the cause.
-    #[default]
-    Unknown,
-    /// Initial election of the cluster, or of members that have no record of an earlier one.
-    Started,
-    /// First election after a forced recovery.
-    Recovered,
-    /// First election after the members had stopped, or had lost their quorum.
-    // Only the merged list has this cause.
-    Resumed {
-        /// What had stopped the cluster.
-        after: OutageCause,
-        /// True if the time without a leader may have been shorter than `leaderless_ms`.
-        is_upper_bound: bool,
-    },
-    /// The leader stopped responding.
-    Unresponsive {
-        /// Time since its last message, in milliseconds.
-        duration_ms: u64,
-    },
-    /// The leader's host closed its connections and refused new ones.
-    Crashed,
-    /// The leader transferred leadership before shutting down.
-    Stopped,
-    /// The leader's disk stalled, so it transferred leadership.
-    SlowDisk,
-    /// The leader's state diverged from the other members', so it transferred leadership.
-    Corrupt,
-    /// The leader was an arbiter, so it transferred leadership to a data member that had caught up.
-    Arbiter,
-    /// A client requested a leadership transfer.
-    Requested {
-        /// Requesting user; empty for an anonymous client.
-        by: String,
-    },
-}
-
-/// Slow request.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct SlowRequest {
-    /// Completion time, in Unix milliseconds.
-    pub unix_ms: u64,
-    /// RPC method, such as `Put`.
-    pub method: String,
-    /// First key in the request; empty if it has none.
-    pub key: ByteString,
-    /// End of the range, exclusive; `None` for a single key.
-    pub range_end: Option<ByteString>,
-    /// Client that sent it.
-    pub client: ClientOrigin,
-    /// Latency from arrival to response, in milliseconds.
-    pub duration_ms: f64,
-    /// Latency breakdown, in milliseconds; `None` for a read.
-    pub stages: Option<CommitStages<f64>>,
-    /// The error, if the request failed.
-    pub error: Option<String>,
-}
-
-/// Origin of a request.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct ClientOrigin {
-    /// IP address and port; empty for requests from within the member.
-    pub address: String,
-    /// Authenticated user, or the name in the client certificate; empty without either.
-    pub user: String,
-    /// User agent, such as `grpc-go/1.71.1`.
-    pub user_agent: String,
-}
-
-/// Disk usage of one member.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct DiskReport {
-    /// Data directory.
-    pub data_dir: String,
-    /// Size of the file system with the data directory, in bytes.
-    pub disk_size_bytes: u64,
-    /// Free space on that file system, in bytes.
-    pub disk_free_bytes: u64,
-    /// Size of the Raft log files, in bytes.
-    pub log_bytes: u64,
-    /// Size of the state store file, in bytes.
-    pub state_bytes: u64,
-    /// Logical size of the database, in bytes.
-    pub db_size: u64,
-    /// Part of `db_size` that is in use, in bytes.
-    pub db_size_in_use: u64,
-    /// Size above which writes are rejected, in bytes; 0 for no limit.
-    pub quota_bytes: u64,
-    /// True if the member rejects writes because the file system is full.
-    pub is_full: bool,
-    /// True while a compaction is removing old versions.
-    pub is_compacting: bool,
-    /// True if the `NOSPACE` alarm is active, so all members reject writes.
-    pub has_alarm: bool,
-    /// Always true, because there is no forecast. Members of 0.5.0 require the field.
-    pub is_growth_unknown: bool,
-    /// True if little space is left before the disk is full.
-    pub is_low: bool,
-    /// Used space of the file system as `df` shows it, in bytes.
-    pub disk_used_bytes: u64,
-    /// Space of all files in the data directory, in bytes.
-    pub data_dir_bytes: u64,
-}
-
-/// Storage used under a prefix, as it counts toward the quota.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct StorageUsage {
-    /// Size of all retained versions, in bytes. What `folders` lacks of it is in smaller folders.
-    pub bytes: u64,
-    /// The largest folders, largest first.
-    pub folders: Vec<PrefixUsage>,
-    /// The largest keys, largest first. Each has the key as its `prefix`, and 0 `keys` if it is deleted.
-    pub largest_keys: Vec<PrefixUsage>,
-}
-
-/// Storage used by the keys with a common prefix, including all retained versions.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct PrefixUsage {
-    /// The prefix with its delimiter.
-    pub prefix: ByteString,
-    /// True for the keys directly under this prefix, which are in no folder.
-    pub is_direct: bool,
-    /// Number of keys.
-    pub keys: u64,
-    /// Number of retained versions, including the latest.
-    pub versions: u64,
-    /// Size, in bytes.
-    pub bytes: u64,
 }
 
 /// Quantiles of a latency, in milliseconds.

@@ -13,6 +13,7 @@ pub(crate) mod log_thread;
 pub(crate) mod nospace_recovery;
 pub(crate) mod output_dispatcher;
 pub(crate) mod peer_bridge;
+mod removal;
 pub(crate) mod replica_thread;
 pub(crate) mod sampler;
 pub(crate) mod scrub;

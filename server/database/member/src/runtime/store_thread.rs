@@ -6,14 +6,12 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use kvorum_core::backend::{BackendError, Record};
-use kvorum_core::mvcc::{CompactionCursor, FlushPlan};
+use kvorum_core::mvcc::FlushPlan;
 use kvorum_core::{Index, Revision};
-use kvorum_settings::BACKUP_TARGET;
 use kvorum_storage::{
     DataDir, DataDirError, SegmentRecycler, StorageError, StoredIdentity, StoredMember,
 };
 use kvorum_telemetry::history::HistoryWriter;
-use kvorum_types::Timestamp;
 use parking_lot::Mutex;
 
 use crate::cluster::earlier_files;
@@ -22,8 +20,8 @@ use crate::runtime::clock_monitor::ClockMonitor;
 use crate::runtime::defrag::DefragScheduler;
 use crate::runtime::free_space::{self, DiskSpace, HistoryLimit, PUT_STEP_DIVISOR, QuotaWarning};
 use crate::runtime::peer_bridge;
+use crate::runtime::removal::Removal;
 use crate::runtime::scrub::ScrubScheduler;
-use crate::runtime::transfer_wait::TransferWait;
 use crate::state::MemberState;
 use crate::state::inputs::{LogInput, LogRelease, ReplicaInput, StoreInput};
 
@@ -38,10 +36,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const QUOTA_INTERVAL: Duration = Duration::from_secs(1);
 /// Records read per lock of the store.
 const PAGE_RECORDS: usize = 4096;
-/// Keys that a compaction visits per lock.
-const COMPACT_KEYS: usize = 1000;
-/// Maximum records removed per batch. Each may occupy a page until the removal is durable.
-const REMOVALS_MAX: usize = 1000;
 /// Pause between two steps of a compaction, for other users of the store.
 const COMPACT_PAUSE: Duration = Duration::from_millis(1);
 
@@ -79,13 +73,7 @@ pub(crate) struct StoreThread {
     releasable: Index,
     snapshots_sent: u64,
     recent_snapshots: SentSnapshots,
-    compacting: Option<(CompactionCursor, Instant)>,
-    /// Compaction that is applied but not flushed yet. Its removals must not reach the disk first: after a crash, the
-    /// log would be replayed on a state with missing keys.
-    unflushed_compaction: Option<i64>,
-    /// Compaction that is flushed and waits for the one in progress.
-    ready_compaction: Option<i64>,
-    transfer_wait: TransferWait,
+    removal: Removal,
     pressure: Pressure,
     /// Size that log segments grow to on this disk, in bytes.
     segment_bytes: u64,
@@ -127,10 +115,7 @@ impl StoreThread {
             releasable: flushed,
             snapshots_sent: 0,
             recent_snapshots: SentSnapshots::default(),
-            compacting: None,
-            unflushed_compaction: None,
-            ready_compaction: None,
-            transfer_wait: TransferWait::default(),
+            removal: Removal::default(),
             pressure: Pressure::None,
             quota_warning: QuotaWarning::default(),
             history,
@@ -186,7 +171,7 @@ impl StoreThread {
                 return;
             }
 
-            let pause = if self.compacting.is_some() {
+            let pause = if self.removal.is_running() {
                 COMPACT_PAUSE
             } else {
                 self.defrag.pause().unwrap_or(POLL_INTERVAL)
@@ -227,9 +212,7 @@ impl StoreThread {
                 StoreInput::ReadLog(read) => catch_up::read_log(&self.shared, read),
                 StoreInput::Install(staged) => {
                     // These compactions refer to the old state. The snapshot schedules its own, if it has one.
-                    self.compacting = None;
-                    self.unflushed_compaction = None;
-                    self.ready_compaction = None;
+                    self.removal = Removal::default();
                     self.flushed =
                         crate::runtime::snapshot_install::install(&self.shared, *staged)?;
                 }
@@ -268,13 +251,12 @@ impl StoreThread {
         let mut space = self.check_space();
 
         // The compaction is taken before the flush begins, so that the flush is certain to contain its entry.
-        let new_compaction = self.shared.store.compactions().take_scheduled();
-        self.unflushed_compaction = new_compaction.or(self.unflushed_compaction);
+        let new_compaction = self.removal.take_scheduled(&self.shared);
 
-        let is_due = flush || self.unflushed_compaction.is_some() || space.needs_flush();
+        let is_due = flush || self.removal.needs_flush() || space.needs_flush();
         let may_flush = self.pressure < Pressure::PausesFlushes || self.shared.is_stopping();
         if is_due && may_flush && self.flush()? {
-            self.ready_compaction = self.unflushed_compaction.take().or(self.ready_compaction);
+            self.removal.record_flush();
             space = self.check_space();
         } else if let Some(compact_revision) =
             new_compaction.filter(|_| self.pressure == Pressure::Full)
@@ -311,14 +293,10 @@ impl StoreThread {
             return Ok(());
         }
 
-        self.compact()?;
-        let is_compacting = self.compacting.is_some()
-            || self
-                .ready_compaction
-                .or(self.unflushed_compaction)
-                .is_some();
-        self.shared.store.compactions().set_running(is_compacting);
-        if self.compacting.is_none() && !self.shared.is_stopping() {
+        let is_disk_short = self.pressure >= Pressure::RejectsPuts;
+        let removed_bytes = self.removal.step(&self.shared, is_disk_short)?;
+        self.history_limit.record_removed(removed_bytes);
+        if !self.removal.is_running() && !self.shared.is_stopping() {
             self.defrag.tick(&self.shared)?;
         }
 
@@ -357,11 +335,10 @@ impl StoreThread {
             .set_space(space.for_puts(), PUT_STEP_DIVISOR);
 
         let before = self.pressure;
-        let is_removing = self.compacting.is_some() || self.ready_compaction.is_some();
         self.pressure = match before {
             _ if !space.fits_flush() => Pressure::Full,
             Pressure::None => Pressure::None,
-            _ if is_removing => Pressure::PausesFlushes,
+            _ if self.removal.can_free_space() => Pressure::PausesFlushes,
             _ => Pressure::RejectsPuts,
         };
 
@@ -435,90 +412,11 @@ impl StoreThread {
         let release = LogRelease::new(&self.shared, self.releasable, space.for_puts());
         self.shared.log.push(LogInput::Release(release));
     }
-
-    /// Executes one step of a compaction. It starts after a flush that contains its command and all records that it
-    /// may remove.
-    fn compact(&mut self) -> Result<(), StorageError> {
-        if self.compacting.is_none() {
-            let compactions = self.shared.store.compactions();
-            let may_begin = |at: &mut i64| {
-                !self.transfer_wait.delays(&self.shared, *at)
-                    && compactions.begin_removal(*at, has_backups(&self.shared))
-            };
-            if let Some(at) = self.ready_compaction.take_if(may_begin) {
-                self.compacting = Some((CompactionCursor::new(at), Instant::now()));
-            }
-        }
-
-        let Some((cursor, _)) = self.compacting.as_mut() else {
-            return Ok(());
-        };
-
-        let metrics = &self.shared.telemetry.metrics().compaction;
-        let mut removed = Vec::new();
-        let start = Instant::now();
-        let more = self
-            .shared
-            .store
-            .write()
-            .compact_slice(cursor, COMPACT_KEYS, &mut removed);
-        metrics.index_pause.observe(milliseconds(start));
-
-        // The index lists them by key. In the file's order, each batch rewrites few pages instead of one for each record.
-        removed.sort_unstable();
-
-        // The index forgets the records before the file does, so no read looks for one that is gone.
-        let start = Instant::now();
-        let freed = self.remove(&removed)?;
-        metrics.db_pause.observe(milliseconds(start));
-        metrics.keys.inc_by(freed.len() as u64);
-
-        let mut store = self.shared.store.write();
-        let size_before = store.size().total();
-        store.record_removed_bytes(freed.into_iter());
-        let removed_bytes = size_before.abs_diff(store.size().total());
-        self.history_limit.record_removed(removed_bytes);
-
-        if !more && let Some((done, start)) = self.compacting.take() {
-            store.finish_compaction(done.at);
-            drop(store);
-            metrics.total.observe(milliseconds(start));
-            metrics.last.set(Timestamp::now().unix_s());
-            self.shared.store.compactions().finish(done.at);
-            tracing::info!(compact_revision = done.at, "finished scheduled compaction");
-        }
-
-        Ok(())
-    }
-
-    fn remove(&self, revisions: &[Revision]) -> Result<Vec<usize>, StorageError> {
-        let mut freed = Vec::with_capacity(revisions.len());
-        for part in revisions.chunks(REMOVALS_MAX) {
-            freed.append(&mut self.shared.store.file().remove(part)?);
-            if self.pressure >= Pressure::RejectsPuts {
-                // redb reuses the pages of removed records only once the removal is durable. The disk is nearly full,
-                // so sync each batch before the next one needs more pages.
-                self.shared.store.file().sync_removals()?;
-            }
-        }
-        Ok(freed)
-    }
-}
-
-/// Returns `true` if this member keeps changes for the backups. An arbiter runs no backup service.
-fn has_backups(shared: &MemberState) -> bool {
-    let own = shared.identity.member_id;
-    let has_target = shared.settings.view().get(BACKUP_TARGET).is_some();
-    has_target && !shared.replicated.view().arbiters.contains(&own)
 }
 
 fn set_flush_limit(shared: &MemberState, bytes: u64) {
     let flush_bytes_max = &shared.disk_pressure.flush_bytes_max;
     flush_bytes_max.store(bytes, Ordering::Relaxed);
-}
-
-fn milliseconds(since: Instant) -> f64 {
-    since.elapsed().as_secs_f64() * 1000.0
 }
 
 /// Records of a flush, read one page at a time so that no writer waits for the whole flush.

@@ -18,7 +18,8 @@ use kvorum_types::shell_quote;
 use super::own_state::OwnState;
 use super::waiting_host::query;
 use crate::handle::{CaHandle, MemberCa as _};
-use crate::join::server::{accepted_by, new_member_id, reason, rejected};
+use crate::join::rejection::{reason, rejected};
+use crate::join::server::{accepted_by, new_member_id};
 use crate::key_store::CaRequestError;
 
 /// Maximum length of an unlisted name in a message.

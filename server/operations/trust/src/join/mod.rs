@@ -3,4 +3,6 @@
 //! [`client`] runs on the host that joins, and [`server`] on a member.
 
 pub(crate) mod client;
+pub(crate) mod rejection;
+mod renewal;
 pub(crate) mod server;

@@ -1,0 +1,152 @@
+//! Packs the steps of a bulk operation into transactions.
+
+use kvorum_admin_api::plan::TxnSize;
+use kvorum_admin_api::{ErrorCode, format};
+use kvorum_member::{AdminError, request_memory};
+
+use super::permit::BulkPermit;
+use super::step::Step;
+use crate::store::KeyChange;
+use crate::text::quote;
+
+/// Writes steps in as few transactions as possible. No key is written that was modified since it was read.
+pub(crate) struct Batch<'a> {
+    permit: &'a BulkPermit,
+    steps: Vec<Step>,
+    size: TxnSize,
+    /// True while one modified key would reject all steps.
+    is_atomic: bool,
+    /// Number of steps whose keys were modified.
+    conflicts: u64,
+}
+
+impl<'a> Batch<'a> {
+    /// Writes all steps or none if they fit into one transaction. Otherwise, skips those whose keys were modified.
+    #[must_use]
+    pub(crate) fn new(permit: &'a BulkPermit) -> Self {
+        Self {
+            permit,
+            steps: Vec::new(),
+            size: TxnSize::default(),
+            is_atomic: true,
+            conflicts: 0,
+        }
+    }
+
+    pub(super) fn skipping_conflicts(permit: &'a BulkPermit) -> Self {
+        Self {
+            is_atomic: false,
+            ..Self::new(permit)
+        }
+    }
+
+    /// Adds a step, after applying the earlier ones if it does not fit into their transaction.
+    ///
+    /// # Errors
+    /// Returns an error if the store is unavailable, a write is rejected, or the user's session has ended.
+    pub(crate) async fn add(&mut self, step: Step) -> Result<(), AdminError> {
+        let limit = self.permit.store.txn_limit();
+        if !self.steps.is_empty() && !(self.size + step.size()).fits(limit) {
+            self.is_atomic = false;
+            self.apply().await?;
+        }
+
+        self.size = self.size + step.size();
+        self.steps.push(step);
+        Ok(())
+    }
+
+    /// Applies the remaining steps, unless a stop was requested.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::add`], and one if any key was modified.
+    pub(crate) async fn finish(mut self) -> Result<(), AdminError> {
+        self.apply().await?;
+
+        let Some(first) = self.permit.status().conflicts.into_iter().next() else {
+            return Ok(());
+        };
+        let keys = match self.conflicts - 1 {
+            0 => quote(&first.bytes()),
+            more => format!("{} and {more} more", quote(&first.bytes())),
+        };
+        let outcome = if self.is_atomic {
+            "nothing was written"
+        } else {
+            "only the other keys were written"
+        };
+        Err(AdminError::unprocessable(format!(
+            "{keys} changed after the preview, so {outcome}"
+        )))
+    }
+
+    pub(super) async fn apply(&mut self) -> Result<(), AdminError> {
+        let steps = std::mem::take(&mut self.steps);
+        self.size = TxnSize::default();
+        if steps.is_empty() || !self.permit.should_continue()? || self.write(&steps).await? {
+            return Ok(());
+        }
+
+        for step in &steps {
+            let is_conflict = if self.is_atomic {
+                self.modified(step).is_some()
+            } else {
+                !self.write(std::slice::from_ref(step)).await?
+            };
+            if is_conflict {
+                self.conflicts += 1;
+                self.permit
+                    .skip_conflict(&self.modified(step).unwrap_or(&step.change).key);
+            }
+        }
+
+        // The key that rejected the transaction was created, and has been deleted again.
+        if self.is_atomic && self.conflicts == 0 {
+            return Err(AdminError::key_modified());
+        }
+        Ok(())
+    }
+
+    /// Submits one transaction. Returns `false` if one of its keys was modified.
+    async fn write(&self, steps: &[Step]) -> Result<bool, AdminError> {
+        let BulkPermit {
+            store, requester, ..
+        } = self.permit;
+        // The transaction is a copy of the steps, and its entry in the log is another.
+        let size: TxnSize = steps.iter().map(Step::size).sum();
+        request_memory::reserve_ahead(2 * size.bytes as usize).await?;
+
+        self.permit.record_write();
+        let txn = request_memory::unmeasured(async {
+            let changes = steps.iter().flat_map(Step::changes).cloned().collect();
+            store.change(&requester.actor, changes).await
+        });
+
+        match txn.await {
+            Ok(revision) => {
+                self.permit.record_revision(revision);
+                steps.iter().for_each(|step| self.permit.count(step));
+                Ok(true)
+            }
+            Err(error) if error.code == ErrorCode::Conflict => Ok(false),
+            Err(error) => Err(with_uncertainty(error, steps.len())),
+        }
+    }
+
+    fn modified<'s>(&self, step: &'s Step) -> Option<&'s KeyChange> {
+        let store = self.permit.store.member.store();
+        step.changes().find(|change| {
+            let latest = store.look_up(|index| index.latest(&change.key));
+            latest.map_or(0, |latest| latest.revision.main) != change.expected_revision
+        })
+    }
+}
+
+/// Adds to an indeterminate error, such as a timeout, how many changes may still have been applied.
+fn with_uncertainty(error: AdminError, changes: usize) -> AdminError {
+    if error.code != ErrorCode::Unavailable {
+        return error;
+    }
+    let keys = format::plural(changes as u64, "more key", "more keys");
+    AdminError::unavailable(format!("{error}; up to {keys} may have changed"))
+}
