@@ -47,6 +47,7 @@ fn owner_keeps_its_lease_through_a_restart() {
 
     let lease = applications.grant(&member);
     applications.assert_protected(&member, &lease);
+    let unused = applications.grant(&member);
     member.restart();
     applications.assert_protected(&member, &lease);
 
@@ -60,6 +61,10 @@ fn owner_keeps_its_lease_through_a_restart() {
     ] {
         run(&applications.shop, format!("{line} {lease}")).expect(line);
     }
+
+    member.run_ok(&["app", "remove", "shop"]);
+    let left = member.run_ok(&["ctl", "lease", "list"]);
+    assert!(!left.contains(&unused), "{left}");
 }
 
 #[test]

@@ -80,6 +80,7 @@ impl Member {
         let OpenLog { log, start, .. } = opened.log;
         let machine = recovery::machine(&store, &restored, &options);
         let auth = machine.auth().clone();
+        let lease_owners = Vec::from_iter(machine.lessor().owners());
         let run_id = run_id_of(random()?);
 
         let replica = replica_options(&options, opened.identity.member_id)?;
@@ -109,6 +110,7 @@ impl Member {
             .published
             .applied
             .store(restored.applied.0, Ordering::SeqCst);
+        shared.shares.reset(lease_owners);
         let shared = Arc::new(shared);
 
         shared.refresh_memory();

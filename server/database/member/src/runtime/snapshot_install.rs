@@ -40,7 +40,7 @@ pub(crate) fn install(shared: &MemberState, staged: StagedDatabase) -> Result<In
     {
         let mut guard = shared.store.write();
         *guard = store;
-        shared.shares.reset();
+        shared.shares.reset(machine.lessor().owners());
         shared.auth.publish(machine.auth().clone());
     }
     shared.refresh_memory();

@@ -53,7 +53,7 @@ struct KeyAccounts {
     pending: BTreeMap<String, Usage>,
 }
 
-/// Who was granted each lease. The log has that, but the state store does not, so a restart forgets it.
+/// Who was granted each lease. After a restart, only the leases that have an owner are known.
 #[derive(Debug, Default)]
 struct LeaseOwners {
     by_id: HashMap<i64, Arc<str>>,
@@ -88,10 +88,15 @@ impl Shares {
         }
     }
 
-    /// Forgets what a snapshot has made obsolete.
-    pub(crate) fn reset(&self) {
+    /// Starts over from a stored state, whose leases have these owners.
+    pub(crate) fn reset(&self, owners: impl IntoIterator<Item = (LeaseId, Arc<str>)>) {
         self.keys.lock().measurement = None;
-        *self.leases.lock() = LeaseOwners::default();
+
+        let mut leases = LeaseOwners::default();
+        for (LeaseId(id), owner) in owners {
+            leases.add(id, &owner);
+        }
+        *self.leases.lock() = leases;
     }
 
     pub(crate) fn measurement(&self) -> Option<Arc<Measurement>> {
