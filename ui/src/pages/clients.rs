@@ -95,7 +95,7 @@ fn tables(report: &TrafficReport) -> Vec<DataTable> {
     }
     if !report.restarted_members.is_empty() {
         notes.push(format!(
-            "{} started after this range began; their earlier traffic is missing",
+            "Traffic from before the last start of {} is missing",
             report.restarted_members.join(", ")
         ));
     }
