@@ -81,6 +81,16 @@ impl History {
             requests: Mutex::default(),
             saves_copies: AtomicBool::new(false),
         };
+
+        // The tracker has dated the end of the previous run by the Raft log, which this run is about to change. If the write
+        // fails, the writer repeats it and logs the error.
+        history.track(|_| ());
+        let recorder = history.recorder.lock();
+        if let Some(file) = file.as_ref().filter(|_| recorder.has_new_event()) {
+            let _ = file.write(file::FIRST_JOURNAL, recorder.journal());
+        }
+        drop(recorder);
+
         (history, HistoryWriter::new(Arc::clone(disk), file))
     }
 

@@ -146,12 +146,21 @@ impl Tracker {
             }
         }
 
+        // If this run ends before its first observation, its traces must not pass for those of the previous one.
+        let was_shutdown = status.cause.as_ref().is_some_and(OutageCause::is_shutdown);
+        self.journal.status = Some(Status {
+            worked: time,
+            cause: Some(OutageCause::AllStopped { was_shutdown }),
+            ..status.clone()
+        });
+        self.journal.gaps.clone_from(&self.earlier);
+
         self.journal.end_downtimes(|_| true, time);
         self.stop = Some(Stop {
             time,
             is_time_known: status.is_time_known,
             term: status.term,
-            was_shutdown: status.cause.as_ref().is_some_and(OutageCause::is_shutdown),
+            was_shutdown,
         });
     }
 

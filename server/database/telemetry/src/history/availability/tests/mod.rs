@@ -138,6 +138,23 @@ fn freeze_of_all_members_is_an_outage_although_the_leader_then_dies() {
 }
 
 #[test]
+fn run_that_ends_before_its_first_observation_vouches_for_nothing() {
+    let mut site = Site::new();
+    site.kill(&[1, 2], 0);
+    site.run(20);
+
+    site.start(&[1]);
+    site.hosts[1].last_log_write = Some(at(site.now_s));
+    site.kill(&[1], 0);
+    site.resume(&[1, 2]);
+
+    assert_eq!(
+        site.outages(),
+        ["Down for up to 21 s: no quorum, because b and c were unavailable"]
+    );
+}
+
+#[test]
 fn rolling_restart_and_failovers_are_no_outage() {
     let mut site = Site::new();
     for index in ALL {

@@ -92,6 +92,7 @@ impl Site {
             host.tracker = Some(Tracker::open(&host.slots, previous));
             host.started_s = self.now_s;
             host.offline_since_s = None;
+            self.update(*index, |_, _| {});
         }
     }
 
