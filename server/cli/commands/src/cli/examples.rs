@@ -37,7 +37,7 @@ const EXAMPLES: &[&str] = &[
     "kvorum backup now",
     "kvorum backup browse /shop/ --revision 2",
     "kvorum snapshot save snapshot.db",
-    "sudo kvorum restore --from /mnt/backups/kvorum --recovery-key recovery.key --dry-run",
+    "sudo kvorum restore --from /mnt/backups/kvorum --recovery-key FILE --dry-run",
     "kvorum member list",
     "kvorum member remove kv3",
     "kvorum member can-restart kv2",
