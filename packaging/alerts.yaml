@@ -40,14 +40,15 @@ groups:
 
       # These two do not depend on a member that can evaluate the health checks.
       - alert: KvorumMemberDown
-        # An arbiter has no client port. So the servers report whether it is online, and a target on its host is ignored.
+        # An arbiter has no client port. So the servers report whether it is online, and a target on its host is ignored,
+        # unless that has a cluster_name: it is then a server which shares the host.
         expr: |
           (
             label_replace(
               instance:kvorum_info:last and ignoring (cluster_name) up{job="kvorum"} == 0,
               "peer_host", "$1", "instance", "(.*):[0-9]+"
             )
-              unless ignoring (cluster_name, instance, member, member_role) kvorum_member_online{job="kvorum", member_role="arbiter"}
+              unless ignoring (instance, member, member_role) kvorum_member_online{job="kvorum", member_role="arbiter"}
           )
           or
           max without (instance) (

@@ -130,3 +130,15 @@ tests:
         exp_alerts:
           - exp_labels: {job: kvorum, cluster_name: north, instance: "a:2379", peer_host: a, severity: warning}
             exp_annotations: {summary: "north: a:2379 is down", action: Check its log with "journalctl -u kvorum".}
+
+  - name: a server is down although its host also has the arbiter of another site
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kvorum", instance="a:2379"}', values: 1+0x4}
+      - {series: 'up{job="kvorum", instance="b:2379"}', values: 1 0+0x3}
+      - {series: 'kvorum_info{job="kvorum", instance="b:2379", cluster_name="south", member="kv1", version="1"}', values: 1 stale}
+      - {series: 'kvorum_member_online{job="kvorum", instance="a:2379", member="kv3", peer_host="b", member_role="arbiter"}', values: 1+0x4}
+    promql_expr_test:
+      - expr: count by (cluster_name, instance) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples: [{labels: '{cluster_name="south", instance="b:2379"}', value: 1}]
