@@ -9,7 +9,6 @@ use kvorum_proto::kvorumpb::join_response::Result as JoinResult;
 use kvorum_proto::kvorumpb::{
     AuditEvent, CertificateKind, ClientKey, JoinAccepted, JoinFailure, Renewal,
 };
-use sha2::Digest as _;
 
 use super::rejection::reason;
 use crate::certificates::issue::{ClientCertificateOrder, KeyOrigin, audit};
