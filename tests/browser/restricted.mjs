@@ -54,6 +54,8 @@ const panel = page.getByRole("article");
 const listed = () => page.locator(".listing tbody a.row").evaluateAll((links) => links.map((link) => link.title).join());
 
 async function signIn(name) {
+  // An open page would continue to poll without its session.
+  await page.goto("about:blank");
   await page.context().clearCookies();
   await page.goto(base);
   await field("User").fill(name);
