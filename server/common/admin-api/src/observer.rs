@@ -31,7 +31,7 @@ impl CheckName {
     /// Returns `true` if the detail of this check can have the name of a key.
     #[must_use]
     pub const fn names_key(self) -> bool {
-        matches!(self, Self::StuckWatcher)
+        matches!(self, Self::ApplicationRejected | Self::StuckWatcher)
     }
 }
 
@@ -61,5 +61,31 @@ impl Audience {
             }
             Self::Other => hide_root_checks(overview),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::{CheckSeverity, HealthCheck};
+
+    #[test]
+    fn observer_sees_the_checks_without_their_keys() {
+        let check = |name| HealthCheck::new(name, CheckSeverity::Warning, "", "/hidden".to_owned());
+        let mut overview = Overview {
+            checks: [CheckName::ApplicationRejected, CheckName::StuckWatcher]
+                .map(check)
+                .into(),
+            ..Overview::default()
+        };
+
+        Audience::Observer.restrict(&mut overview);
+        assert_eq!(overview.checks.len(), 2);
+        assert!(
+            overview
+                .checks
+                .iter()
+                .all(|check| !check.detail.contains("/hidden"))
+        );
     }
 }
