@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use crate::support::certificates::issue_without_user;
 
 /// Commands that work on the files of their own host, or that belong to etcdctl and so use etcd's API.
-const NOT_ADMINISTRATIVE: &str = "serve, etcd, init, join, member rejoin, member verify, demo, doctor, restore, migrate, \
+const NOT_ADMINISTRATIVE: &str = "serve, etcd, init, join, admin keygen, member rejoin, member verify, demo, doctor, restore, migrate, \
     snapshot, ca create, recover inspect, recover force-single, recover reinstate, recover set-aside, app renew, \
     admin renew, app set-groups, put, get, del, watch, ctl";
 
