@@ -104,6 +104,8 @@ impl History {
 
     /// Records and logs an election, unless it is already known.
     pub fn record_election(&self, election: LeaderElection, members: &[pb::Member], now: Moment) {
+        self.track(|tracker| tracker.record_election(election.term.0, now));
+
         let recorded = leader_changes::to_record(election);
         if !self.recorder.lock().push_election(&recorded) {
             return;

@@ -346,10 +346,19 @@ impl Tracker {
         }
     }
 
+    /// Leaves the first trace of a new member, which has learned of a leader. Its first observation can be a second away.
+    pub(crate) fn record_election(&mut self, term: u64, now: Moment) {
+        if self.journal.status.is_none() && !self.is_shut_down {
+            let status = self.status(now.uptime, None, now);
+            self.journal.status = Some(Status { term, ..status });
+        }
+    }
+
     /// Records that this member is being shut down.
     pub(crate) fn record_shutdown(&mut self, now: Moment) {
+        // Before the first observation, the status is still that of the previous stop.
         self.is_shut_down = true;
-        if self.last.is_none() || self.journal.status.is_none() {
+        if (self.last.is_none() && self.stop.is_some()) || self.journal.status.is_none() {
             return;
         }
 
