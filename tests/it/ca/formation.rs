@@ -259,6 +259,43 @@ fn second_restored_cluster_is_fenced() {
 
 #[test]
 #[ignore = "slow tier: long"]
+fn host_of_an_earlier_recovery_does_not_stop_the_restored_cluster() {
+    let dir = TestDir::new("formation-second-loss");
+    let mut hosts = ["a", "b", "c"].map(|name| new_host(&dir, name));
+    hosts
+        .iter()
+        .for_each(|host| configure(host, &hosts, "/", ""));
+    hosts.iter_mut().for_each(Member::spawn);
+    for host in &hosts {
+        until(|| as_shop(host, &["put", "/order", "old"]));
+    }
+
+    hosts.iter_mut().for_each(Member::kill);
+    hosts[2].run_ok(&["recover", "force-single", "--sole-survivor"]);
+    hosts[2].spawn();
+    until(|| as_shop(&hosts[2], &["put", "/order", "recovered"]));
+    let snapshot = dir.path().join("snapshot.db").display().to_string();
+    hosts[2].run_ok(&["snapshot", "save", &snapshot]);
+    hosts[2].kill();
+
+    // Like every restore, it is a drill until the original is declared gone.
+    for host in &mut hosts[..2] {
+        wipe(host);
+    }
+    let mut restore = hosts[1].cli_with_settings(&["restore", "--from", &snapshot]);
+    succeeded(&output(restore.arg("--pki-dir").arg(hosts[2].pki("")))).expect("restores");
+    hosts[..2].iter_mut().for_each(Member::spawn);
+    until(|| as_shop(&hosts[1], &["put", "/order", "restored"]));
+
+    hosts[2].spawn();
+    hosts[2].wait_log(|line| line.contains("serves clients on a, b") && line.contains("is fenced"));
+    for host in &hosts {
+        assert!(until(|| as_shop(host, &["get", "/order"])).contains("restored"));
+    }
+}
+
+#[test]
+#[ignore = "slow tier: long"]
 fn empty_hosts_wait_for_their_backup_target_or_a_request() {
     let dir = TestDir::new("formation-target");
     let keys = BackupKeys::new(&dir);

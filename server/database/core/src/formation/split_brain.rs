@@ -57,7 +57,7 @@ impl Side {
     fn returns_after(&self, other: &Self) -> bool {
         let head_start_ms = other.serving_ms.saturating_add(HEAD_START_MS);
         self.recovered_unix_ms < other.recovered_unix_ms
-            && self.serving_ms <= other.recovered_ago_ms.min(head_start_ms)
+            && self.serving_ms < other.recovered_ago_ms.min(head_start_ms)
     }
 }
 
@@ -166,6 +166,7 @@ mod tests {
             ("is as large", vec![Some(99), Some(99)], vec![9, 9], 10, 2),
             ("is smaller", vec![Some(99), Some(99)], vec![9; 3], 10, 1),
             ("meets a stray", vec![Some(99), Some(99)], vec![0], 9000, 2),
+            ("meets a drill", vec![Some(1), Some(1)], vec![9], 0, 2),
             ("runs 0.5.0", vec![None, None], vec![9], 10, 2),
         ] {
             let old = old.into_iter().map(|serving| member(1, serving, 0));

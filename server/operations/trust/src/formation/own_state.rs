@@ -50,8 +50,12 @@ impl OwnState {
         let handle = &self.handle;
         let keys = handle.ca().key_store();
         let keys = keys.expect("set before requests are served");
-        let recovered = self.former_cluster().map(|former| former.recovered_unix_ms);
-        let ago = recovered.map(|time| Timestamp::now().since(Timestamp::from_unix_ms(time)));
+
+        // Even a cluster that has replaced none reports its restore. It would otherwise seem older than its predecessor, if
+        // that was itself restored or recovered, and any member of that one could stop it.
+        let recovered = self.recorded().map(|former| former.recovered_unix_ms);
+        let replaced = recovered.filter(|_| self.has_replaced());
+        let ago = replaced.map(|time| Timestamp::now().since(Timestamp::from_unix_ms(time)));
 
         MemberHost {
             cluster_id: handle.identity().cluster_id.0,
@@ -66,17 +70,21 @@ impl OwnState {
         }
     }
 
-    /// Returns the cluster that this one has replaced. A drill replaces none, nor does a restore that still waits for its
-    /// declared hosts, which may have completed another restore.
+    /// Returns the cluster that this one has replaced.
     pub(super) fn former_cluster(&self) -> Option<FormerCluster> {
-        let settings = self.handle.settings();
-        let (_, record) = settings.record(FORMER_CLUSTER_RECORD)?;
+        self.recorded().filter(|_| self.has_replaced())
+    }
 
-        let is_forming = self.handle.cluster().awaited_founders().is_some();
-        if is_forming || settings.view().is_restore_drill() {
-            return None;
-        }
+    fn recorded(&self) -> Option<FormerCluster> {
+        let (_, record) = self.handle.settings().record(FORMER_CLUSTER_RECORD)?;
         FormerCluster::decode(record).ok()
+    }
+
+    /// A drill replaces no cluster, nor does a restore that still waits for its declared hosts, which may have completed
+    /// another restore.
+    fn has_replaced(&self) -> bool {
+        let is_forming = self.handle.cluster().awaited_founders().is_some();
+        !is_forming && !self.handle.settings().view().is_restore_drill()
     }
 
     fn is_serving(&self) -> bool {
