@@ -312,21 +312,18 @@ impl BackupTask {
         inventory.timeline = Some(writer.timeline_id().to_string());
         *snapshots = writer.snapshots();
 
-        let mut earlier = inventory_of(&self.handle, &self.config.target).unwrap_or_default();
+        let earlier = inventory_of(&self.handle, &self.config.target).unwrap_or_default();
         let is_newest_missing = earlier.snapshots.first().is_some_and(|newest| {
             let mut listed = inventory.snapshots.iter();
             listed.all(|other| other.name != newest.name && other.unix_ms < newest.unix_ms)
         });
         self.snapshot.is_missing |= is_newest_missing;
 
-        // A new recovery key starts a timeline on purpose, so the moment until its first snapshot is no loss.
-        let is_new_key = writer
-            .head
-            .is_some_and(|head| head.kind == EntryKind::Handover);
-        let last_range = inventory.ranges.first();
-        if is_new_key && last_range.is_some_and(|range| range.to_revision >= writer.revision()) {
-            earlier.cluster_id = None;
-        }
+        let mut offered = earlier.ranges.iter().map(|range| &range.timeline);
+        let is_new = offered.all(|timeline| Some(timeline) != inventory.timeline.as_ref());
+        let handover = writer.site.catalog.entries().rfind(|entry| {
+            is_new && entry.kind == EntryKind::Handover && entry.timeline == writer.timeline_id()
+        });
 
         let present = Present {
             cluster_id: format!("{:x}", self.archive.cluster_id()),
@@ -334,6 +331,7 @@ impl BackupTask {
             now,
             since: now - self.config.retention,
             continuous_from: snapshots.first().map(|first| first.revision),
+            new_key: handover.map(|entry| (entry.revision, entry.time)),
         };
         let new_losses = add_losses(&mut inventory, &earlier, &present);
         self.status.set_files(Some(folder), inventory.clone());
