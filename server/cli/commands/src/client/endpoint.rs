@@ -25,22 +25,26 @@ const DATA_DIR_VARIABLE: &str = "KVORUM_DATA_DIR";
 pub(crate) struct EndpointArgs {
     /// Comma-separated client URLs; the first reachable one is used [default: $KVORUM_ENDPOINTS,
     /// ~/.config/kvorum/client.toml, or the local member's Unix socket]
-    #[arg(long, value_name = "URLS")]
+    #[arg(long, value_name = "URLS", overrides_with = "endpoints")]
     endpoints: Option<String>,
     /// Data directory of the local member [default: $KVORUM_DATA_DIR, ~/.local/state/kvorum or /var/lib/kvorum]
-    #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
+    #[arg(long, value_name = "DIR", value_parser = member_dir_parser(), overrides_with = "data_dir")]
     pub(crate) data_dir: Option<PathBuf>,
     /// CA certificates for verifying the members (PEM)
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", overrides_with = "cacert")]
     cacert: Option<PathBuf>,
     /// Certificate of an administrator or, for `kvorum keys`, of an application (PEM)
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", overrides_with = "cert")]
     cert: Option<PathBuf>,
     /// Private key of the certificate (PEM)
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", overrides_with = "key")]
     key: Option<PathBuf>,
     /// Log in as this user, who needs the root role except for `kvorum keys`. The password is $KVORUM_PASSWORD, or is prompted for
-    #[arg(long = "user", value_name = "NAME[:PASSWORD]")]
+    #[arg(
+        long = "user",
+        value_name = "NAME[:PASSWORD]",
+        overrides_with = "login"
+    )]
     login: Option<String>,
     /// Kept so that a command with several requests prompts for the password once.
     #[arg(skip)]
