@@ -142,7 +142,7 @@ fn deleted_administrator_loses_all_access_and_a_refused_deletion_ends_none() {
         admin_status(&member, files, "GET /admin/v1/users", "").is_ok_and(|status| status == 200)
     };
 
-    for (name, status) in [("root", 409), ("shop", 409), ("eve", 404)] {
+    for (name, status) in [("root", 409), ("shop", 409), ("unknown", 404)] {
         assert_eq!(delete(name).ok(), Some(status), "{name}");
     }
     assert!(
