@@ -17,11 +17,7 @@ use crate::summary::Ratio;
 
 const RESULTS: &str = "tests/bench/results.json";
 const PERFORMANCE_PAGE: &str = "assets/manual/performance.md";
-const PAGES: [&str; 3] = [
-    PERFORMANCE_PAGE,
-    "assets/manual/guides/sizing.md",
-    "README.md",
-];
+const PAGES: [&str; 2] = [PERFORMANCE_PAGE, "README.md"];
 const START: &str = "<!-- generated: ";
 const END: &str = "<!-- end -->";
 
@@ -69,12 +65,6 @@ const MEMORY: Selection = &[
     ("7 puts per second, full history (anonymous)", (Edge, "Edge load: anonymous memory at the end, MiB")),
     ("256 writers on 100,000 keys (resident)", (OneMember, "put 256: RSS, MiB")),
     ("One million keys, after loading (resident)", (Footprint, "RSS after load, MiB")),
-];
-
-#[rustfmt::skip]
-const DISK: Selection = &[
-    ("7 puts per second, full history", (Edge, "Edge load: data directory, MiB")),
-    ("One million keys with 256-byte values", (Footprint, "disk after load, MiB")),
 ];
 
 const SMALL_HARDWARE: Selection = &[
@@ -143,12 +133,6 @@ fn block(name: &str, runs: &Runs) -> Result<String> {
         let rows: Vec<_> = values.map(|value| (value.name.as_str(), value)).collect();
         Ok(comparison(&rows))
     };
-    let mebibytes = |selection: Selection| -> Result<String> {
-        let rows = select(runs, selection)?
-            .into_iter()
-            .map(|(label, value)| vec![label.to_owned(), number(value.kvorum)]);
-        Ok(table(&["Workload", "MiB per member"], rows))
-    };
 
     match name {
         "summary" => summary(runs),
@@ -166,10 +150,6 @@ fn block(name: &str, runs: &Runs) -> Result<String> {
         }
         "everyday" | "scale" => Ok("No results are recorded yet.\n".to_owned()),
         "commands" => Ok(commands(runs)),
-        "memory" => mebibytes(MEMORY),
-        "disk" => mebibytes(DISK),
-        "wear" => wear(runs),
-        "cpu" => cpu(runs),
         _ => bail!("unknown block {name:?}"),
     }
 }
@@ -269,37 +249,6 @@ fn comparison(values: &[(&str, &Value)]) -> String {
         row
     });
     table(&header, rows)
-}
-
-fn wear(runs: &Runs) -> Result<String> {
-    let mut rows = Vec::new();
-    for (label, (kind, name), to_gb_per_day) in [
-        (
-            "Idle Kubernetes control plane (simulated)",
-            KUBERNETES,
-            1.44,
-        ),
-        ("7 puts per second", FLASH, 1.0),
-    ] {
-        let daily = runs.value(kind, name)?.kvorum * to_gb_per_day;
-        rows.push(vec![label.to_owned(), number(daily), number(daily * 0.365)]);
-    }
-    Ok(table(&["Workload", "GB per day", "TB per year"], rows))
-}
-
-fn cpu(runs: &Runs) -> Result<String> {
-    let mut rows = Vec::new();
-    for &(label, (kind, rate)) in THROUGHPUT {
-        let mut row = vec![label.to_owned()];
-        for metric in ["per second", "p99, ms", "CPU, µs"] {
-            let value = runs.value(kind, &rate.replace("per second", metric))?;
-            row.push(number(value.kvorum));
-        }
-        rows.push(row);
-    }
-
-    let header = ["Operation", "Per second", "p99, ms", "Server CPU time, µs"];
-    Ok(table(&header, rows))
 }
 
 fn marked(value: &Value, text: String) -> String {
