@@ -2,7 +2,8 @@
 # loss of all hosts, a restore, and the purge. The files and the commands come from the documentation, and none is
 # repeated. `retry_on` only waits for a result that the manual tells its reader to wait for.
 
-start_from_readme=$(block README.md 'A site from one file' console)
+# These hosts have no network share, and back up to S3 instead.
+start_from_readme=$(block README.md 'A site from one file' console | grep -v backup)
 start_shop=$(block $manual/declared-cluster.md 'Start an application' console)
 reload=$(block $manual/declared-cluster.md 'Start an application' console 2)
 open_console=$(block $manual/security/console.md 'Open the console from the LAN' console)
@@ -56,7 +57,7 @@ sed -i 's/^Version: .*/&~earlier/' "$dir/earlier/DEBIAN/control"
 sed -i '$d' "$dir/earlier/usr/share/kvorum/kvorum.toml"
 dpkg-deb -Znone --build "$dir/earlier" "$files/$package_name"
 
-block README.md 'A site from one file' toml >"$files/kvorum.toml"
+block README.md 'A site from one file' toml | grep -v '^backup' >"$files/kvorum.toml"
 block $manual/declared-cluster.md 'Start an application' ini >"$files/shop.service"
 for_till "$(cat "$files/shop.service")" >"$files/till.service"
 (cd "$files" && eval "$create_secret")

@@ -247,7 +247,7 @@ pub(crate) enum Auth {
         #[arg(hide = true)]
         args: Vec<String>,
     },
-    /// Disable authentication, giving all clients full access
+    /// Disable authentication; certificates of the cluster CA keep only their roles
     Disable {
         #[arg(hide = true)]
         args: Vec<String>,

@@ -16,8 +16,8 @@ const CONFIG_HEADER: &str = "\
 # To move data-dir, also run `systemctl edit kvorum`, and add RequiresMountsFor=DIR under [Unit] and ReadWritePaths=DIR
 # under [Service].
 #
-# A list is either an array or one string with commas. Sections such as [applications.NAME] go at the end of the file; see
-# the manual's page on a cluster from one file.
+# A list is either an array or one string with commas. The sections [applications.NAME] and [users.NAME] go at the end of
+# the file; see the manual's page on a cluster from one file.
 ";
 
 #[test]
