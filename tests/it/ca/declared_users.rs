@@ -352,11 +352,14 @@ fn only_the_file_and_a_revocation_change_a_declared_user() {
     host.run_ok(&["user", "delete", "bob"]);
     bob.wait_served(&host, true);
 
+    carol.login_code(&host);
     bob.run(&host, &["cert", "revoke", "--user", "carol"])
         .expect("it is listed");
     host.run_ok(&["cert", "unrevoke", "--user", "carol"]);
     assert!(!carol.is_served(&host));
     assert!(!text(&host.run_cli(&["user", "list"])).contains("carol"));
+    let access = host.run_ok(&["access"]);
+    assert!(!access.contains("carol"), "{access}");
 }
 
 #[test]

@@ -5,10 +5,10 @@ use kvorum_admin_api::access_list::{AccessCredential, CredentialKind};
 use kvorum_admin_api::{CertificateIssuer, CertificateKind, CertificateState, TokenState};
 use kvorum_core::MemberId;
 use kvorum_core::auth::ROOT_USER;
-use kvorum_core::ca::declared_serial;
+use kvorum_core::ca::{declared_serial, login_binding};
 use kvorum_member::MemberHandle;
 use kvorum_pki::Serial;
-use kvorum_proto::kvorumpb::{ClientKey, DeclaredKey, JoinToken, TokenRole};
+use kvorum_proto::kvorumpb::{ClientKey, DeclaredKey, JoinToken, SetupLink, TokenRole};
 use kvorum_types::Timestamp;
 
 use super::reports::Reports;
@@ -146,8 +146,16 @@ fn login_links(member: &MemberHandle) -> Held {
     let (console, users) = (member.console(), member.auth().store());
     let now_ms = member.time().now.unix_ms();
 
+    // The link of a declared user ends with its key's access.
+    let ca_state = member.ca_state();
+    let has_its_key = |link: &&SetupLink| {
+        let binding = ca_state.declared_user(&link.user).map(login_binding);
+        link.key_binding == binding.unwrap_or_default()
+    };
+
     let usable = console
         .links()
+        .filter(has_its_key)
         .filter(|link| console.link(&link.digest, &users, now_ms).is_ok());
     let held = usable.map(|link| {
         let credential = AccessCredential {
