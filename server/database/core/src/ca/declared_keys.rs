@@ -2,6 +2,7 @@
 //!
 //! Each member reports the `[users]` sections of its file. **A section that leaves a file is removed from the cluster, and only
 //! an edit of a file that had lost it brings it back.** The removal is stored as a revocation, so every way back keeps it.
+//! So are rights that an edit has reduced.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +11,10 @@ use kvorum_proto::kvorumpb::{
     DeclaredAccess, DeclaredFile, DeclaredKey, Lockout, Revocation, TokenRole, UserSection,
     UsersDeclare, ca_op::Op, revocation::Subject,
 };
+use prost::Message as _;
 
 use super::client_keys::DIGEST_BYTES;
+use super::declared_rights::lesser;
 use super::ended_access::revocation;
 use super::join_tokens::NAME_BYTES;
 use super::persistence::CaTableKey;
@@ -32,9 +35,16 @@ pub fn declared_serial(key_sha256: &[u8]) -> Bytes {
 }
 
 /// Returns the serial number whose revocation records that a section was deleted.
-#[must_use]
-pub fn section_serial(key: &DeclaredKey) -> Bytes {
+fn section_serial(key: &DeclaredKey) -> Bytes {
     serial(&declared_fingerprint(key))
+}
+
+/// Returns the serial number whose revocation records that the rights in `section` were reduced. It extends the section's own to
+/// the 20 bytes that X.509 allows.
+fn rights_serial(key: &DeclaredKey, section: &UserSection) -> Bytes {
+    let rights = section.access.clone().unwrap_or_default().encode_to_vec();
+    let rights = fingerprint("declared rights", &[&rights]);
+    [&section_serial(key), &rights[..4]].concat().into()
 }
 
 /// Returns the fingerprint by which an administrator confirms a declared key.
@@ -118,6 +128,24 @@ impl CaState {
         self.is_serial_revoked(&section_serial(key))
     }
 
+    /// Returns `true` if an edit has reduced the rights in this section of `key`, and none has set them again.
+    #[must_use]
+    pub fn has_outdated_rights(&self, key: &DeclaredKey, section: &UserSection) -> bool {
+        self.is_serial_revoked(&rights_serial(key, section))
+    }
+
+    /// Returns the revoked serial numbers that record the edit of a section.
+    #[must_use]
+    pub fn section_revocations(&self) -> BTreeSet<&Bytes> {
+        let of_section = |section: Bytes| {
+            let serials = self.revoked_serials.range(section.clone()..);
+            let serials = serials.map(|(serial, _)| serial);
+            serials.take_while(move |serial| serial.starts_with(&section))
+        };
+        let sections = self.declared_keys().map(section_serial);
+        sections.flat_map(of_section).collect()
+    }
+
     /// Returns `true` if an administrator or a lockout has revoked this key or its user.
     #[must_use]
     pub fn is_declared_key_revoked(&self, key: &DeclaredKey) -> bool {
@@ -175,7 +203,10 @@ impl CaState {
         self.writes.extend(deletions);
 
         for section in &file.sections {
-            if !has_section(&previous, &section.user, &section.sha256) {
+            let mut earlier = previous.sections.iter();
+            if let Some(old) = earlier.find(|old| id_of(old) == id_of(section)) {
+                self.change_rights(old, section, now_unix_s);
+            } else {
                 let is_edit = report.added.contains(&section.user);
                 self.add_section(section, (member, is_edit), members, now_unix_s);
             }
@@ -219,15 +250,26 @@ impl CaState {
         let may_return = key.lost_by.is_empty() || key.lost_by.contains(&member.0);
         key.lost_by.retain(|id| *id != member.0);
 
-        let serial = section_serial(&key);
         if is_edit && may_return {
-            self.revoked_serials.remove(&serial);
-            self.writes
-                .push(CaTableKey::RevokedSerial(&serial).delete());
+            self.undo_edit(&section_serial(&key));
+            self.undo_edit(&rights_serial(&key, section));
         } else if is_outdated {
             self.remove_section(&key, now_unix_s);
         }
         self.put_declared_key(key);
+    }
+
+    /// Records rights that a file has reduced, so that an old file cannot give them again when the edited ones are lost.
+    fn change_rights(&mut self, old: &UserSection, new: &UserSection, now_unix_s: i64) {
+        let Some(key) = self.declared_key(new).filter(|_| old != new).cloned() else {
+            return;
+        };
+
+        self.undo_edit(&rights_serial(&key, new));
+        let both = old.access.clone().zip(new.access.clone());
+        if both.map(|(old, new)| lesser(old, new)) != old.access {
+            self.record_edit(&rights_serial(&key, old), now_unix_s);
+        }
     }
 
     /// Returns `true` if the cluster has had sections with this name or this key, and all of them were deleted.
@@ -240,12 +282,21 @@ impl CaState {
     }
 
     fn remove_section(&mut self, key: &DeclaredKey, now_unix_s: i64) {
-        let serial = section_serial(key);
+        self.record_edit(&section_serial(key), now_unix_s);
+    }
+
+    fn record_edit(&mut self, serial: &Bytes, now_unix_s: i64) {
         let removal = Revocation {
             is_by_removal: true,
             ..revocation(Subject::Serial(serial.clone()), "")
         };
-        self.revoke_declared(&serial, removal, now_unix_s);
+        self.revoke_declared(serial, removal, now_unix_s);
+    }
+
+    fn undo_edit(&mut self, serial: &Bytes) {
+        if self.revoked_serials.remove(serial).is_some() {
+            self.writes.push(CaTableKey::RevokedSerial(serial).delete());
+        }
     }
 
     fn revoke_declared(&mut self, serial: &Bytes, revocation: Revocation, now_unix_s: i64) {

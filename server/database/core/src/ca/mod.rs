@@ -10,6 +10,7 @@ mod apply;
 mod client_keys;
 mod cluster_key;
 mod declared_keys;
+mod declared_rights;
 mod deleted_users;
 mod ended_access;
 mod garbage_collection;
@@ -40,9 +41,8 @@ use crate::types::MemberId;
 pub use crate::ca_error::CaError;
 pub use client_keys::{APPLICATION_LIFETIME_S, RENEWAL_GRACE_S, RenewalError, access_end, serials};
 pub use cluster_key::KeyStep;
-pub use declared_keys::{
-    NO_EXPIRY_UNIX_S, declared_fingerprint, declared_serial, login_binding, section_serial,
-};
+pub use declared_keys::{NO_EXPIRY_UNIX_S, declared_fingerprint, declared_serial, login_binding};
+pub(crate) use declared_rights::lesser;
 pub use ended_access::{KeyRejection, revocation};
 pub use join_limits::REPLACEMENTS_FREE;
 pub use join_tokens::TOKEN_LIFETIME_MAX_S;

@@ -14,7 +14,7 @@ use kvorum_proto::{AuditOperation, prefix_range_end};
 
 use crate::auth::{AuthStore, OBSERVER_ROLE, ROOT_ROLE, declared_role};
 use crate::backend::MetadataWrite;
-use crate::ca::CaState;
+use crate::ca::{CaState, lesser};
 use crate::membership::ClusterMembership;
 use crate::types::MemberId;
 
@@ -31,6 +31,8 @@ pub enum Denial {
     KeyInUse,
     /// The files have another key for this name, or another name for this key.
     Conflict,
+    /// All files that have it give rights that an edit has since reduced.
+    Outdated,
 }
 
 /// Returns the access that the files give to a key.
@@ -49,6 +51,11 @@ pub fn decide(key: &DeclaredKey, ca: &CaState, auth: &AuthStore) -> Result<Decla
 
     let sections = ca.declared_files.values().flat_map(|file| &file.sections);
     let own = sections.filter(|section| section.user == key.user);
+    let mut of_key = own.clone().filter(|section| section.sha256 == key.sha256);
+    if of_key.all(|section| ca.has_outdated_rights(key, section)) {
+        return Err(Denial::Outdated);
+    }
+
     let all = own.filter_map(|section| section.access.clone());
     all.reduce(lesser).ok_or(Denial::Removed)
 }
@@ -66,34 +73,6 @@ fn check_usable(key: &DeclaredKey, ca: &CaState, auth: &AuthStore) -> Result<(),
         Err(Denial::KeyInUse)
     } else {
         Ok(())
-    }
-}
-
-/// Returns the rights that both have.
-fn lesser(first: DeclaredAccess, second: DeclaredAccess) -> DeclaredAccess {
-    match (first.role(), second.role()) {
-        _ if first == second => first,
-        (DeclaredRole::Administrator, _) => second,
-        (_, DeclaredRole::Administrator) => first,
-        // An observer has no prefixes.
-        _ => {
-            let mut prefixes = Vec::new();
-            for (own, other) in [(&first, &second), (&second, &first)] {
-                let is_covered = |prefix: &&String| {
-                    let mut covering = other.prefixes.iter();
-                    covering.any(|shorter| prefix.starts_with(shorter))
-                };
-                prefixes.extend(own.prefixes.iter().filter(is_covered).cloned());
-            }
-            prefixes.sort();
-            prefixes.dedup();
-
-            DeclaredAccess {
-                role: DeclaredRole::Keys.into(),
-                prefixes,
-                is_read_only: first.is_read_only || second.is_read_only,
-            }
-        }
     }
 }
 

@@ -287,6 +287,46 @@ fn way_back_keeps_a_deletion_and_grants_only_what_a_file_has() {
 }
 
 #[test]
+fn old_file_does_not_undo_a_demotion() {
+    let observer = [section("carol", 1, DeclaredRole::Observer, &[])];
+    let restore = |earlier: &Cluster, later: &Cluster, sections: &[UserSection]| {
+        let merged = merge_timelines(&[earlier.ca.clone(), later.ca.clone()], 0).ca;
+        let mut restored = earlier.clone();
+        (restored.ca, restored.members) = (merged.for_restored_cluster(), Vec::new());
+        restored.join(7, sections);
+        restored
+    };
+
+    let earlier = Cluster::new(&carol(1));
+    let mut later = earlier.clone();
+    later.edit(1, &observer);
+    assert_eq!(later.ca.section_revocations().len(), 1);
+
+    let mut restored = restore(&earlier, &later, &carol(1));
+    assert_eq!(restored.access(1), None);
+    restored.edit(7, &observer);
+    assert_eq!(restored.access(1).as_deref(), Some("observer access"));
+    restored.edit(7, &carol(1));
+    assert_eq!(restored.access(1).as_deref(), Some(ADMINISTRATOR));
+
+    let mut recovered = earlier.clone();
+    for change in earlier.ca.missed_revocations(&later.ca, &[].into()) {
+        recovered.apply(change.op.expect("is a change"));
+    }
+    assert_eq!(recovered.access(1), None);
+    recovered.edit(1, &[]);
+    recovered.edit(1, &carol(1));
+    assert_eq!(recovered.access(1).as_deref(), Some(ADMINISTRATOR));
+
+    // A file from before a promotion stays valid.
+    let earlier = Cluster::new(&observer);
+    let mut later = earlier.clone();
+    later.edit(1, &carol(1));
+    let restored = restore(&earlier, &later, &observer);
+    assert_eq!(restored.access(1).as_deref(), Some("observer access"));
+}
+
+#[test]
 fn only_an_edit_brings_access_back_and_the_rows_have_the_state() {
     for seed in seeds(200) {
         let mut rng = Rng::with_seed(seed);

@@ -1,6 +1,6 @@
 //! Status of the cluster CA.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kvorum_admin_api::{
@@ -304,8 +304,8 @@ fn revocations(ca_state: &CaState, certificates: &[CertificateSummary]) -> Vec<R
         })
     };
 
-    // The deletion of a section is undone in the file.
-    let sections: BTreeSet<_> = ca_state.declared_keys().map(ca::section_serial).collect();
+    // The edit of a section is undone in the file.
+    let sections = ca_state.section_revocations();
     let is_of_section = |revocation: &kvorumpb::Revocation| matches!(&revocation.subject, Some(Subject::Serial(serial)) if sections.contains(serial));
 
     let stored = ca_state
