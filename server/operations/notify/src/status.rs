@@ -9,6 +9,7 @@ use kvorum_admin_api::notifications::{
 use kvorum_types::Timestamp;
 
 use crate::channels::Channels;
+use crate::decision::has_arrived;
 
 /// Time for which one channel may fail before the others are alerted, and all channels before that is critical.
 const GRACE: Duration = Duration::from_mins(10);
@@ -91,7 +92,7 @@ pub fn delivery_checks(
     let all = Vec::from_iter(names.map(|name| (name, Results::new(channels, name, history))));
 
     let silent_for = |results: &Results<'_>| {
-        let failure = results.first_failure(|delivery| delivery.state != DeliveryState::Delivered);
+        let failure = results.first_failure(|delivery| !has_arrived(delivery));
         failure.map_or(Duration::ZERO, age)
     };
     let silence = all.iter().map(|(_, results)| silent_for(results)).min();
@@ -170,12 +171,16 @@ mod tests {
     fn severity_follows_what_is_left_and_for_how_long() {
         let (works, stuck, lost) = ((Delivered, ""), (Retrying, "404"), (Failed, "554"));
         let partial = (Delivered, "no such user");
+        let mailbox_full = format!("{}: 452", crate::decision::PARTIAL);
+        let deferred = (Retrying, mailbox_full.as_str());
 
         for (results, seconds, expected) in [
             ([works, works], 9999, vec![]),
             ([works, stuck], 599, vec![]),
             ([works, stuck], 600, vec![Warning]),
             ([partial, partial], 600, vec![Warning, Warning]),
+            ([deferred, deferred], 599, vec![]),
+            ([deferred, deferred], 600, vec![Warning, Warning]),
             ([lost, stuck], 29, vec![]),
             ([lost, stuck], 30, vec![Warning, Warning]),
             ([lost, stuck], 600, vec![Critical, Critical]),

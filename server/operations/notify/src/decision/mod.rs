@@ -33,6 +33,13 @@ const RETRY_AFTER_MS_MAX: u64 = 15 * 60_000;
 /// Minimum interval between updates of a delivery's error, so that retries cause no periodic writes.
 const ERROR_UPDATE_INTERVAL: Duration = Duration::from_hours(1);
 const ERROR_BYTES_MAX: usize = 240;
+/// Start of the error of a delivery that has reached some recipients.
+pub(crate) const PARTIAL: &str = "the SMTP server did not accept every recipient";
+
+/// Returns `true` if at least one recipient has the notification.
+pub(crate) fn has_arrived(delivery: &Delivery) -> bool {
+    delivery.state == DeliveryState::Delivered || delivery.error.starts_with(PARTIAL)
+}
 
 /// Instruction to send a notification to a channel, and to pass the result to [`Notifier::finish`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,6 +81,20 @@ struct Queue {
     retry_at_ms: u64,
     /// ID of a notification that some recipients have, and the recipients that are left.
     deferred: Option<(String, Vec<String>)>,
+}
+
+impl Outcome {
+    /// Returns the result for the whole notification, if the attempt was only for the `rest` of its recipients.
+    fn with_earlier_recipients(self, rest: &[String]) -> Self {
+        let (error, deferred) = match self {
+            Self::Unavailable(error) if !rest.is_empty() => (error, rest.to_vec()),
+            Self::Rejected(error) if !rest.is_empty() => (error, Vec::new()),
+            other => return other,
+        };
+
+        let error = format!("{PARTIAL}: {error}");
+        Self::Partial { error, deferred }
+    }
 }
 
 /// Notification state of one member.
@@ -294,7 +315,7 @@ impl Notifier {
     ) -> bool {
         let mut recipients = attempt.recipients.clone();
         let mut pause = Duration::ZERO;
-        let (state, error) = match outcome {
+        let (state, error) = match outcome.with_earlier_recipients(&attempt.recipients) {
             Outcome::Delivered => (DeliveryState::Delivered, String::new()),
             // One full mailbox must not hold up what follows for the other recipients.
             Outcome::Partial { error, deferred }
@@ -341,7 +362,9 @@ impl Notifier {
 
         let updated = Timestamp::from_unsigned_ms(delivery.unix_ms);
         let is_recent = time.distance(updated) < ERROR_UPDATE_INTERVAL;
-        let is_same = delivery.state == state && delivery.settings_checksum == Some(checksum);
+        let is_same = delivery.state == state
+            && delivery.settings_checksum == Some(checksum)
+            && delivery.error.starts_with(PARTIAL) == error.starts_with(PARTIAL);
         if is_same && failures > 0 && (delivery.error == error || is_recent) {
             return false;
         }

@@ -486,6 +486,26 @@ fn deferred_recipient_is_retried_alone_and_holds_up_nothing() {
 }
 
 #[test]
+fn notification_counts_as_arrived_once_a_recipient_has_it() {
+    let down = || Outcome::Unavailable("connection refused".to_owned());
+    let deferred = Outcome::Partial {
+        error: format!("{}: mailbox full", super::PARTIAL),
+        deferred: vec!["b".to_owned()],
+    };
+    let rejected = Outcome::Rejected("554".to_owned());
+    let mut notifier = notifier_with(&["first"]);
+
+    let mut arrivals = Vec::new();
+    for (minute, outcome) in (0..).zip([down(), deferred, down(), rejected]) {
+        attempt(&mut notifier, minute * 60_000, outcome).expect("it is due");
+        let view = notifier.view();
+        let notification = view.notifications().next().expect("it is kept");
+        arrivals.push(super::has_arrived(&notification.deliveries[0]));
+    }
+    assert_eq!(arrivals, [false, true, true, true]);
+}
+
+#[test]
 fn waits_as_long_as_the_receiver_demands() {
     let mut notifier = notifier_with(&["first"]);
     let throttled = Outcome::Throttled("429".to_owned(), Duration::from_secs(90));

@@ -15,7 +15,7 @@ use std::time::Duration;
 use kvorum_admin_api::notifications::Notification;
 
 use crate::channels::{ChannelError, Target};
-use crate::decision::Outcome;
+use crate::decision::{Outcome, PARTIAL};
 pub use heartbeat::Heartbeat;
 use message::Message;
 pub use message::Origin;
@@ -45,7 +45,7 @@ pub enum DeliveryError {
     Smtp { server: String, reason: String },
     #[error("SMTP server {server} rejected the message: {reason}")]
     SmtpRejected { server: String, reason: String },
-    #[error("the SMTP server did not accept every recipient: {reason}")]
+    #[error("{}: {reason}", PARTIAL)]
     SmtpRecipients {
         reason: String,
         deferred: Vec<String>,
