@@ -69,7 +69,7 @@ impl Removal {
         if self.compacting.is_none() {
             let compactions = shared.store.compactions();
             let may_begin = |at: &mut i64| {
-                !self.transfer_wait.delays(shared, *at)
+                !self.transfer_wait.delays(shared, *at, is_disk_short)
                     && compactions.begin_removal(*at, has_backups(shared))
             };
             if let Some(at) = self.ready_compaction.take_if(may_begin) {

@@ -16,11 +16,11 @@ pub(super) struct TransferWait {
 impl TransferWait {
     /// Returns `true` if the compaction at `at` must not remove records yet. A watcher never delays another client, so a
     /// compaction that a request or the disk needs does not wait.
-    pub(super) fn delays(&mut self, shared: &MemberState, at: i64) -> bool {
+    pub(super) fn delays(&mut self, shared: &MemberState, at: i64, is_disk_short: bool) -> bool {
         let compactions = shared.store.compactions();
         let is_disk_waiting =
             Some(*shared.disk_pressure.compact_to.borrow()) > compactions.removed_to();
-        if is_disk_waiting || compactions.is_awaited() {
+        if is_disk_short || is_disk_waiting || compactions.is_awaited() {
             self.since = None;
             return false;
         }
