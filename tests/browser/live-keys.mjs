@@ -192,6 +192,23 @@ await check("a save whose response was lost succeeds when it is repeated, and no
   expect((await kvorum("lease list")).startsWith("found 1 leases"), "an empty lease remains");
 });
 
+await check("an upload whose response was lost succeeds when it is repeated", async () => {
+  await put("/edit/file", "old");
+  await page.goto(`${base}/keys?prefix=/edit/&key=/edit/file`);
+  await panel.getByText("old", { exact: true }).waitFor();
+  await panel.locator("input[type=file]").setInputFiles({ name: "new.txt", mimeType: "text/plain", buffer: Buffer.from("new") });
+  const replace = dialog.getByRole("button", { name: "Replace", exact: true });
+
+  await browser.expectingErrors(async () => {
+    await failNextPut(true);
+    await replace.click();
+    await dialog.getByText("The member is not responding.").waitFor();
+    await replace.click();
+    await dialog.waitFor({ state: "hidden" });
+  });
+  expect((await read("/edit/file")).version === 2, "the key was written twice");
+});
+
 await check("creates a key whose name and value are hex, and names the limit of a large one", async () => {
   await page.goto(`${base}/keys?prefix=/x/&edit=1`);
   await field("Value").fill("x".repeat(1_700_000));

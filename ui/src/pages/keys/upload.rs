@@ -1,6 +1,8 @@
 //! Replaces a value with a file. Unlike the editor, this works for values of any size.
 
-use kvorum_admin_api::{ByteString, KeySummary, PutKeyRequest, base64, endpoints, format};
+use kvorum_admin_api::{
+    ByteString, ErrorCode, KeySummary, PutKeyRequest, base64, endpoints, format,
+};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::text::bytes;
@@ -8,6 +10,7 @@ use leptos::html::Input;
 use leptos::prelude::*;
 use web_sys::{File, HtmlInputElement};
 
+use super::version_diff::version;
 use crate::api;
 use crate::components::ConfirmContext;
 
@@ -50,15 +53,25 @@ fn confirm_upload(row: KeySummary, file: File) -> Confirmation {
 }
 
 async fn upload(row: KeySummary, file: File) -> Result<(), ApiError> {
+    let (key, value) = (row.key.bytes(), api::read_file(&file).await?);
     let request = PutKeyRequest {
         key: row.key,
         value: ByteString {
-            base64: base64::encode(&api::read_file(&file).await?),
+            base64: base64::encode(&value),
             text: None,
         },
         expected_revision: row.mod_revision,
         lease: None,
         replace_masked: true,
     };
-    api::call(endpoints::PutKey, &request).await.map(drop)
+    let conflict = match api::call(endpoints::PutKey, &request).await {
+        Err(error) if error.code == Some(ErrorCode::Conflict) => error,
+        other => return other.map(drop),
+    };
+
+    // An earlier attempt whose response was lost may have written it.
+    match version(&key, None, false).await {
+        Ok(Some(stored)) if stored.revision != 0 && stored.value == value => Ok(()),
+        _ => Err(conflict),
+    }
 }
