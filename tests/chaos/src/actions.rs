@@ -17,7 +17,7 @@ use rustix::process::Signal;
 use crate::elections::{failover, firewall};
 use crate::invariant::{Invariant, Outcome};
 use crate::model::{Damage, Fault, HostId, Model, Role};
-use crate::site::{Site, client_url};
+use crate::site::{RoundHosts, client_url};
 use crate::{boxes, checks, files, operator};
 
 #[derive(Clone, Copy, Debug)]
@@ -27,14 +27,14 @@ pub(crate) struct Action {
     pub(crate) weight: u64,
     pub(crate) is_possible: fn(&Model) -> bool,
     /// The host has an intact member, and is the leader in at least half of the cases.
-    pub(crate) perform: fn(&mut Site, HostId) -> Outcome,
+    pub(crate) perform: fn(&mut RoundHosts, HostId) -> Outcome,
 }
 
 const fn action(
     name: &'static str,
     weight: u64,
     is_possible: fn(&Model) -> bool,
-    perform: fn(&mut Site, HostId) -> Outcome,
+    perform: fn(&mut RoundHosts, HostId) -> Outcome,
 ) -> Action {
     Action {
         name,
@@ -193,19 +193,19 @@ fn others_know_better(model: &Model) -> bool {
     is_calm_with_peers(model) && model.allows_damage() && !model.has_rotated
 }
 
-fn kill(site: &mut Site, host: HostId) -> Outcome {
+fn kill(site: &mut RoundHosts, host: HostId) -> Outcome {
     site.kill(host);
     site.model.voter_mut(host).fault = Some(Fault::Down);
     Ok(())
 }
 
-fn stop(site: &mut Site, host: HostId) -> Outcome {
+fn stop(site: &mut RoundHosts, host: HostId) -> Outcome {
     site.model.voter_mut(host).fault = Some(Fault::Down);
     site.stop(host)
 }
 
 /// Keeps a majority or all of the voters from committing, for long enough to be an outage.
-fn outage(site: &mut Site, _: HostId) -> Outcome {
+fn outage(site: &mut RoundHosts, _: HostId) -> Outcome {
     const DROP_LARGE_PACKETS: &str = "nft 'table ip mtu { chain input { type filter hook input priority 0; \
                                       tcp dport 2380 meta length > 300 drop; }; }'";
     let mut hosts = site.model.intact();
@@ -239,19 +239,19 @@ fn outage(site: &mut Site, _: HostId) -> Outcome {
     operator::settle(site)
 }
 
-fn freeze(site: &mut Site, host: HostId) -> Outcome {
+fn freeze(site: &mut RoundHosts, host: HostId) -> Outcome {
     site.freeze(host);
     site.model.voter_mut(host).fault = Some(Fault::Frozen);
     Ok(())
 }
 
-fn crash(site: &mut Site, host: HostId) -> Outcome {
+fn crash(site: &mut RoundHosts, host: HostId) -> Outcome {
     site.kill(host);
     site.start(host);
     Ok(())
 }
 
-fn power_failure(site: &mut Site, _: HostId) -> Outcome {
+fn power_failure(site: &mut RoundHosts, _: HostId) -> Outcome {
     let hosts = site
         .model
         .hosts(|voter| voter.fault.is_none() && site.is_running(voter.host));
@@ -261,7 +261,7 @@ fn power_failure(site: &mut Site, _: HostId) -> Outcome {
 }
 
 /// Cuts the power of all hosts during a write of `host`, and leaves another one dead.
-fn torn_power_failure(site: &mut Site, host: HostId) -> Outcome {
+fn torn_power_failure(site: &mut RoundHosts, host: HostId) -> Outcome {
     operator::settle(site)?;
     let others = site.model.hosts(|voter| voter.host != host);
     others.iter().for_each(|other| site.freeze(*other));
@@ -294,7 +294,7 @@ fn torn_power_failure(site: &mut Site, host: HostId) -> Outcome {
 }
 
 /// Stalls the log writes of a member, and checks that no other member counts it as online.
-fn stall_disk(site: &mut Site, host: HostId) -> Outcome {
+fn stall_disk(site: &mut RoundHosts, host: HostId) -> Outcome {
     operator::settle(site)?;
     site.stall_log(host);
     site.model.voter_mut(host).fault = Some(Fault::Stalled);
@@ -317,7 +317,7 @@ fn stall_disk(site: &mut Site, host: HostId) -> Outcome {
     Ok(())
 }
 
-fn fill_disk(site: &mut Site, host: HostId) -> Outcome {
+fn fill_disk(site: &mut RoundHosts, host: HostId) -> Outcome {
     let free = site.pick(&[0, 1 << 20, 15 << 20]);
     site.note(&format!("  {free} bytes remain free"));
     files::fill_disk(&site.disk(host), free);
@@ -326,7 +326,7 @@ fn fill_disk(site: &mut Site, host: HostId) -> Outcome {
 }
 
 /// Kills as many members as a healthy cluster claims to tolerate.
-fn use_tolerance(site: &mut Site, host: HostId) -> Outcome {
+fn use_tolerance(site: &mut RoundHosts, host: HostId) -> Outcome {
     let mut victim = host;
     for _ in 0..(site.model.voters.len() - 1) / 2 {
         kill(site, victim)?;
@@ -335,12 +335,12 @@ fn use_tolerance(site: &mut Site, host: HostId) -> Outcome {
     Ok(())
 }
 
-fn isolate(site: &mut Site, host: HostId) -> Outcome {
+fn isolate(site: &mut RoundHosts, host: HostId) -> Outcome {
     cut_outbound(site, host)?;
     cut_inbound(site, host)
 }
 
-fn cut_outbound(site: &mut Site, host: HostId) -> Outcome {
+fn cut_outbound(site: &mut RoundHosts, host: HostId) -> Outcome {
     site.model
         .all()
         .into_iter()
@@ -348,7 +348,7 @@ fn cut_outbound(site: &mut Site, host: HostId) -> Outcome {
     Ok(())
 }
 
-fn cut_inbound(site: &mut Site, host: HostId) -> Outcome {
+fn cut_inbound(site: &mut RoundHosts, host: HostId) -> Outcome {
     site.model
         .all()
         .into_iter()
@@ -356,7 +356,7 @@ fn cut_inbound(site: &mut Site, host: HostId) -> Outcome {
     Ok(())
 }
 
-fn cut_link(site: &mut Site, host: HostId) -> Outcome {
+fn cut_link(site: &mut RoundHosts, host: HostId) -> Outcome {
     let other = site.pick(&site.model.hosts(|voter| voter.host != host));
     site.note(&format!("  to m{other}"));
     site.cut(host, other);
@@ -365,13 +365,13 @@ fn cut_link(site: &mut Site, host: HostId) -> Outcome {
 }
 
 /// Starts a member whose files were changed.
-fn start_damaged(site: &mut Site, host: HostId, damage: Damage) -> Outcome {
+fn start_damaged(site: &mut RoundHosts, host: HostId, damage: Damage) -> Outcome {
     site.model.record_damage(host, damage);
     site.start(host);
     Ok(())
 }
 
-fn flip_log_bit(site: &mut Site, host: HostId) -> Outcome {
+fn flip_log_bit(site: &mut RoundHosts, host: HostId) -> Outcome {
     // After a crash, a corrupt last frame counts as torn.
     if others_know_better(&site.model) {
         operator::settle(site)?;
@@ -393,7 +393,7 @@ fn flip_log_bit(site: &mut Site, host: HostId) -> Outcome {
 }
 
 /// Corrupts an entry on every member that its state store no longer needs. That is no damage.
-fn flip_applied_log_bits(site: &mut Site, _: HostId) -> Outcome {
+fn flip_applied_log_bits(site: &mut RoundHosts, _: HostId) -> Outcome {
     operator::settle(site)?;
 
     let mut flips = Vec::new();
@@ -417,13 +417,13 @@ fn flip_applied_log_bits(site: &mut Site, _: HostId) -> Outcome {
     Ok(())
 }
 
-fn zero_synced_tail(site: &mut Site, host: HostId) -> Outcome {
+fn zero_synced_tail(site: &mut RoundHosts, host: HostId) -> Outcome {
     site.stop(host)?;
     files::zero_log_tail(&site.data_dir(host), &mut site.random);
     start_damaged(site, host, Damage::Evident)
 }
 
-fn zero_recent_tail(site: &mut Site, host: HostId) -> Outcome {
+fn zero_recent_tail(site: &mut RoundHosts, host: HostId) -> Outcome {
     operator::settle(site)?;
     site.kill(host);
     files::zero_log_tail(&site.data_dir(host), &mut site.random);
@@ -432,7 +432,7 @@ fn zero_recent_tail(site: &mut Site, host: HostId) -> Outcome {
 }
 
 /// Kills a member that has had time to write its sync marker.
-fn zero_idle_tail(site: &mut Site, host: HostId) -> Outcome {
+fn zero_idle_tail(site: &mut RoundHosts, host: HostId) -> Outcome {
     site.stop_load();
     site.wait(Invariant::Progress, |site| {
         let leases = site.call(host, pb::LeaseLeasesRequest {})?.leases;
@@ -449,14 +449,14 @@ fn zero_idle_tail(site: &mut Site, host: HostId) -> Outcome {
     start_damaged(site, host, Damage::Evident)
 }
 
-fn corrupt_state(site: &mut Site, host: HostId) -> Outcome {
+fn corrupt_state(site: &mut RoundHosts, host: HostId) -> Outcome {
     site.stop(host)?;
     let state = site.data_dir(host).join("state.redb");
     files::flip_bits(&state, 0..files::written_len(&state), 4, &mut site.random);
     start_damaged(site, host, Damage::Latent)
 }
 
-fn flip_while_running(site: &mut Site, host: HostId) -> Outcome {
+fn flip_while_running(site: &mut RoundHosts, host: HostId) -> Outcome {
     site.model.record_damage(host, Damage::Latent);
 
     let dir = site.data_dir(host);
@@ -468,7 +468,7 @@ fn flip_while_running(site: &mut Site, host: HostId) -> Outcome {
     Ok(())
 }
 
-fn delete_file(site: &mut Site, host: HostId) -> Outcome {
+fn delete_file(site: &mut RoundHosts, host: HostId) -> Outcome {
     site.stop(host)?;
 
     let dir = site.data_dir(host);
@@ -487,19 +487,19 @@ fn delete_file(site: &mut Site, host: HostId) -> Outcome {
     start_damaged(site, host, Damage::Evident)
 }
 
-fn empty_directory(site: &mut Site, host: HostId) -> Outcome {
+fn empty_directory(site: &mut RoundHosts, host: HostId) -> Outcome {
     site.kill(host);
     files::remove(&site.data_dir(host));
     start_damaged(site, host, Damage::Evident)
 }
 
-fn take_image(site: &mut Site, host: HostId) -> Outcome {
+fn take_image(site: &mut RoundHosts, host: HostId) -> Outcome {
     operator::take_image(site, host);
     Ok(())
 }
 
 /// Reverts a host to its image. The first image of the first host is from before the others joined.
-fn revert(site: &mut Site, host: HostId) -> Outcome {
+fn revert(site: &mut RoundHosts, host: HostId) -> Outcome {
     operator::settle(site)?;
     let host = site.pick(&[host, site.model.all()[0]]);
     site.note(&format!("  m{host}"));
@@ -529,7 +529,7 @@ fn revert(site: &mut Site, host: HostId) -> Outcome {
 }
 
 /// Starts a file-by-file copy of a running member on a spare host, which clients use too.
-fn start_copy(site: &mut Site, host: HostId) -> Outcome {
+fn start_copy(site: &mut RoundHosts, host: HostId) -> Outcome {
     operator::settle(site)?;
     let spare = site.model.spare().expect("there is a spare host");
     files::copy(&site.data_dir(host), &site.data_dir(spare));
@@ -547,13 +547,13 @@ fn start_copy(site: &mut Site, host: HostId) -> Outcome {
     operator::settle(site)
 }
 
-fn join(site: &mut Site, through: HostId) -> Outcome {
+fn join(site: &mut RoundHosts, through: HostId) -> Outcome {
     let spare = site.model.spare().expect("there is a spare host");
     operator::join(site, through, spare, operator::token_command(Role::Server))?;
     operator::settle(site)
 }
 
-fn remove(site: &mut Site, host: HostId) -> Outcome {
+fn remove(site: &mut RoundHosts, host: HostId) -> Outcome {
     operator::settle(site)?;
     operator::forget(site, host);
 
@@ -565,14 +565,14 @@ fn remove(site: &mut Site, host: HostId) -> Outcome {
     operator::settle(site)
 }
 
-fn upgrade(site: &mut Site, host: HostId) -> Outcome {
+fn upgrade(site: &mut RoundHosts, host: HostId) -> Outcome {
     operator::settle(site)?;
     site.install(&site.binary());
     operator::run(site, host, "kvorum upgrade --allow-downtime").map(drop)
 }
 
 /// Starts a rotation, which continues during the next actions.
-fn rotate_ca(site: &mut Site, host: HostId) -> Outcome {
+fn rotate_ca(site: &mut RoundHosts, host: HostId) -> Outcome {
     operator::settle(site)?;
     site.model.has_rotated = true;
     operator::run(site, host, "kvorum ca rotate")?;
@@ -582,7 +582,7 @@ fn rotate_ca(site: &mut Site, host: HostId) -> Outcome {
 }
 
 /// Locks out a host, whether it still runs or not, and joins it again. The clients keep their files.
-fn lock_out(site: &mut Site, host: HostId) -> Outcome {
+fn lock_out(site: &mut RoundHosts, host: HostId) -> Outcome {
     operator::settle(site)?;
     let role = site.model.voter_mut(host).role;
     // Its name is ambiguous if the host has been replaced before.
@@ -618,7 +618,7 @@ fn lock_out(site: &mut Site, host: HostId) -> Outcome {
 }
 
 /// Loses all other hosts, and follows `kvorum recover plan`.
-fn recover(site: &mut Site, survivor: HostId) -> Outcome {
+fn recover(site: &mut RoundHosts, survivor: HostId) -> Outcome {
     operator::settle(site)?;
     checks::check_history(site)?;
     operator::end_timeline(site);
@@ -667,7 +667,7 @@ fn recover(site: &mut Site, survivor: HostId) -> Outcome {
     Ok(())
 }
 
-fn revert_single(site: &mut Site, host: HostId) -> Outcome {
+fn revert_single(site: &mut RoundHosts, host: HostId) -> Outcome {
     checks::check_progress(site)?;
     site.kill(host);
     files::copy(&site.image(host), &site.data_dir(host));
@@ -675,19 +675,19 @@ fn revert_single(site: &mut Site, host: HostId) -> Outcome {
     Ok(())
 }
 
-fn terminate(site: &mut Site, host: HostId) -> Outcome {
+fn terminate(site: &mut RoundHosts, host: HostId) -> Outcome {
     site.signal(host, Signal::TERM);
     Ok(())
 }
 
-fn block_clients(site: &mut Site, host: HostId) -> Outcome {
+fn block_clients(site: &mut RoundHosts, host: HostId) -> Outcome {
     site.blackhole("add", host, TEST_PROCESS, "sport 2379");
     site.timeout = Duration::ZERO;
     Ok(())
 }
 
 /// Records a fault without causing it. A wrong status does not end the round, so it is one that can be ended on a running member.
-fn pretend_stalled(site: &mut Site, host: HostId) -> Outcome {
+fn pretend_stalled(site: &mut RoundHosts, host: HostId) -> Outcome {
     site.model.voter_mut(host).fault = Some(Fault::Stalled);
     site.timeout = Duration::ZERO;
     Ok(())

@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use crate::invariant::{Invariant, Outcome};
 use crate::model::{Damage, HostId};
-use crate::site::Site;
+use crate::site::RoundHosts;
 use crate::{files, operator};
 
 /// Swaps a declared host for an empty one.
-pub(crate) fn swap(site: &mut Site, host: HostId) -> Outcome {
+pub(crate) fn swap(site: &mut RoundHosts, host: HostId) -> Outcome {
     site.model.record_damage(host, Damage::Evident);
     operator::start_empty(site, host);
     Ok(())
 }
 
 /// Swaps a host, and then puts the first box back in place of the second.
-pub(crate) fn put_back(site: &mut Site, host: HostId) -> Outcome {
+pub(crate) fn put_back(site: &mut RoundHosts, host: HostId) -> Outcome {
     operator::settle(site)?;
     swap(site, host)?;
     operator::settle(site)?;
@@ -31,7 +31,7 @@ pub(crate) fn put_back(site: &mut Site, host: HostId) -> Outcome {
 }
 
 /// Swaps a host for one that has been a site of its own, whose files must be kept.
-pub(crate) fn foreign_box(site: &mut Site, host: HostId) -> Outcome {
+pub(crate) fn foreign_box(site: &mut RoundHosts, host: HostId) -> Outcome {
     operator::settle(site)?;
     site.model.record_damage(host, Damage::Evident);
     site.kill(host);
@@ -59,7 +59,7 @@ pub(crate) fn foreign_box(site: &mut Site, host: HostId) -> Outcome {
 }
 
 /// Restarts a member slowly, while an empty spare with its name applies from another address.
-pub(crate) fn spare_box(site: &mut Site, host: HostId) -> Outcome {
+pub(crate) fn spare_box(site: &mut RoundHosts, host: HostId) -> Outcome {
     operator::settle(site)?;
     let spare = site.model.spare().expect("there is a spare host");
     files::remove(&site.data_dir(spare));
@@ -77,7 +77,7 @@ pub(crate) fn spare_box(site: &mut Site, host: HostId) -> Outcome {
 }
 
 /// Swaps a host for one whose peer port is closed, which it must report.
-pub(crate) fn swap_behind_firewall(site: &mut Site, host: HostId) -> Outcome {
+pub(crate) fn swap_behind_firewall(site: &mut RoundHosts, host: HostId) -> Outcome {
     operator::settle(site)?;
     site.model
         .all()
@@ -87,7 +87,7 @@ pub(crate) fn swap_behind_firewall(site: &mut Site, host: HostId) -> Outcome {
     wait_for_status(site, host, "firewall")
 }
 
-fn wait_for_status(site: &mut Site, host: HostId, expected: &str) -> Outcome {
+fn wait_for_status(site: &mut RoundHosts, host: HostId, expected: &str) -> Outcome {
     site.wait(Invariant::TruthfulStatus, |site| {
         let status = site
             .status(host)

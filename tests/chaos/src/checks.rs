@@ -7,13 +7,13 @@ use crate::files;
 use crate::history_check::{self, CheckStats, Log};
 use crate::invariant::{Invariant, Outcome};
 use crate::model::{Fault, HostId};
-use crate::site::{Site, identity_flags};
+use crate::site::{RoundHosts, identity_flags};
 
 /// Low, because outages leave many indeterminate writes, and the history is checked after every episode.
 const SEARCH_STEPS_MAX: usize = 20_000;
 
 /// Checks that a write commits if the model has a quorum. The faults of the other members remain.
-pub(crate) fn check_progress(site: &mut Site) -> Outcome {
+pub(crate) fn check_progress(site: &mut RoundHosts) -> Outcome {
     let intact = site.model.intact();
     if !site.model.has_quorum(&intact) {
         return Ok(());
@@ -34,7 +34,7 @@ pub(crate) fn check_progress(site: &mut Site) -> Outcome {
 }
 
 /// Checks the status on each host. It may lag behind a fault, so a wrong status is a violation only if it lasts.
-pub(crate) fn check_status(site: &mut Site) -> Outcome {
+pub(crate) fn check_status(site: &mut RoundHosts) -> Outcome {
     for host in site.model.hosts(|voter| voter.fault != Some(Fault::Frozen)) {
         site.wait(Invariant::TruthfulStatus, |site| match site.status(host) {
             Ok(status) if is_healthy(&status) => check_healthy(site, &status)
@@ -70,7 +70,7 @@ fn is_healthy(status: &Value) -> bool {
     status["health"]["title"] == "Healthy"
 }
 
-fn check_healthy(site: &mut Site, status: &Value) -> Result<(), String> {
+fn check_healthy(site: &mut RoundHosts, status: &Value) -> Result<(), String> {
     let reason = status["health"]["reason"].as_str().unwrap_or_default();
     let stated = stated_tolerance(reason).ok_or("it states no fault tolerance")?;
 
@@ -103,7 +103,7 @@ fn stated_tolerance(reason: &str) -> Option<usize> {
 }
 
 /// Checks that the stale or duplicate process on a host exits, and keeps its files.
-pub(crate) fn check_gives_up(site: &mut Site, host: HostId) -> Outcome {
+pub(crate) fn check_gives_up(site: &mut RoundHosts, host: HostId) -> Outcome {
     site.wait(Invariant::OneHistory, |site| {
         if !site.has_given_up(host) {
             return Err(format!(
@@ -118,7 +118,7 @@ pub(crate) fn check_gives_up(site: &mut Site, host: HostId) -> Outcome {
 }
 
 /// Stops the load, and checks its history against the revisions of every server.
-pub(crate) fn check_history(site: &mut Site) -> Outcome<Option<CheckStats>> {
+pub(crate) fn check_history(site: &mut RoundHosts) -> Outcome<Option<CheckStats>> {
     site.stop_load();
 
     let mut logs: Vec<(HostId, Log)> = Vec::new();
@@ -154,7 +154,7 @@ pub(crate) fn check_history(site: &mut Site) -> Outcome<Option<CheckStats>> {
 }
 
 /// Destroys all hosts, restores their backups with the recovery key, and compares the keys at the last revision.
-pub(crate) fn check_restore(site: &mut Site) -> Outcome {
+pub(crate) fn check_restore(site: &mut RoundHosts) -> Outcome {
     let Some(host) = site
         .model
         .servers()
@@ -221,14 +221,14 @@ pub(crate) fn check_restore(site: &mut Site) -> Outcome {
     Ok(())
 }
 
-fn read_log(site: &Site, host: HostId) -> Result<Log, String> {
+fn read_log(site: &RoundHosts, host: HostId) -> Result<Log, String> {
     site.with_client(host, site.timeout, async |rpc| {
         history_check::read_log(&rpc).await
     })
 }
 
 /// Checks the outages of the round so far against the acknowledged writes.
-pub(crate) fn check_outages(site: &mut Site) -> Outcome {
+pub(crate) fn check_outages(site: &mut RoundHosts) -> Outcome {
     let Some(host) = site.model.intact().pop() else {
         return Ok(());
     };

@@ -9,14 +9,14 @@ use kvorum_tests::network::address;
 use crate::invariant::{Invariant, Outcome};
 use crate::model::HostId;
 use crate::operator;
-use crate::site::Site;
+use crate::site::RoundHosts;
 
 /// Logged for a leader change that did not wait for the election timeout.
 const CRASHED: &str = "crashed or refused connections";
 const RESET: &str = "ss --kill --tcp 'sport = :2380 or dport = :2380'";
 
 /// Kills the leader, and writes through a survivor without a retry.
-pub(crate) fn failover(site: &mut Site, _: HostId) -> Outcome {
+pub(crate) fn failover(site: &mut RoundHosts, _: HostId) -> Outcome {
     let (leader, survivor) = leader_and_follower(site)?;
     let before = site.count_logged(CRASHED);
 
@@ -34,7 +34,7 @@ pub(crate) fn failover(site: &mut Site, _: HostId) -> Outcome {
 }
 
 /// Resets all peer connections of the leader, and refuses the new ones of one follower for a while.
-pub(crate) fn firewall(site: &mut Site, _: HostId) -> Outcome {
+pub(crate) fn firewall(site: &mut RoundHosts, _: HostId) -> Outcome {
     let (leader, follower) = leader_and_follower(site)?;
     let before = site.count_logged(CRASHED);
 
@@ -63,7 +63,7 @@ pub(crate) fn firewall(site: &mut Site, _: HostId) -> Outcome {
 }
 
 /// Returns the leader of the settled cluster, and another member that serves clients.
-fn leader_and_follower(site: &mut Site) -> Outcome<(HostId, HostId)> {
+fn leader_and_follower(site: &mut RoundHosts) -> Outcome<(HostId, HostId)> {
     operator::settle(site)?;
     let mut servers = site.model.servers();
     let leader = site.wait(Invariant::Progress, |site| {

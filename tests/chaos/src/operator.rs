@@ -12,15 +12,15 @@ use crate::checks::has_recovered;
 use crate::files;
 use crate::invariant::{Invariant, Outcome};
 use crate::model::{Damage, Fault, HostId, Role, Voter};
-use crate::site::{Site, identity_flags};
+use crate::site::{RoundHosts, identity_flags};
 
 /// Runs a command, and repeats it while it fails: the cluster rejects some for a few seconds after a change.
-pub(crate) fn run(site: &mut Site, host: HostId, line: &str) -> Outcome<String> {
+pub(crate) fn run(site: &mut RoundHosts, host: HostId, line: &str) -> Outcome<String> {
     site.wait(Invariant::TruthfulStatus, |site| site.shell(host, line))
 }
 
 /// Creates a cluster with one member for each role. Every host keeps an image from the time of its first start.
-pub(crate) fn create_cluster(site: &mut Site, roles: &[Role], has_auth: bool) -> Outcome {
+pub(crate) fn create_cluster(site: &mut RoundHosts, roles: &[Role], has_auth: bool) -> Outcome {
     if site.model.is_listed {
         form_from_list(site, roles)?;
     } else {
@@ -49,7 +49,7 @@ pub(crate) fn create_cluster(site: &mut Site, roles: &[Role], has_auth: bool) ->
 }
 
 /// Boots identically configured hosts in a random order, with crashes and partitions, until they are one cluster.
-fn form_from_list(site: &mut Site, roles: &[Role]) -> Outcome {
+fn form_from_list(site: &mut RoundHosts, roles: &[Role]) -> Outcome {
     (1..)
         .zip(roles)
         .for_each(|(host, role)| add_voter(site, host, *role));
@@ -101,7 +101,7 @@ fn form_from_list(site: &mut Site, roles: &[Role]) -> Outcome {
 }
 
 /// Starts a declared host with an empty data directory.
-pub(crate) fn start_empty(site: &mut Site, host: HostId) {
+pub(crate) fn start_empty(site: &mut RoundHosts, host: HostId) {
     site.note(&format!("  m{host} starts empty"));
     site.kill(host);
     files::rename(&site.data_dir(host), &site.disk(host).join("old"));
@@ -117,7 +117,12 @@ pub(crate) fn token_command(role: Role) -> &'static str {
 }
 
 /// Runs `create_token` on `through`, moves the data directory of `host` aside, and joins with the printed command.
-pub(crate) fn join(site: &mut Site, through: HostId, host: HostId, create_token: &str) -> Outcome {
+pub(crate) fn join(
+    site: &mut RoundHosts,
+    through: HostId,
+    host: HostId,
+    create_token: &str,
+) -> Outcome {
     site.note(&format!(
         "  m{host} joins with `{create_token}` on m{through}"
     ));
@@ -146,7 +151,7 @@ pub(crate) fn join(site: &mut Site, through: HostId, host: HostId, create_token:
     Ok(())
 }
 
-fn add_voter(site: &mut Site, host: HostId, role: Role) {
+fn add_voter(site: &mut RoundHosts, host: HostId, role: Role) {
     forget(site, host);
     site.model.voters.push(Voter {
         host,
@@ -157,13 +162,13 @@ fn add_voter(site: &mut Site, host: HostId, role: Role) {
 }
 
 /// Removes the member of a host from the model.
-pub(crate) fn forget(site: &mut Site, host: HostId) {
+pub(crate) fn forget(site: &mut RoundHosts, host: HostId) {
     site.model.voters.retain(|voter| voter.host != host);
     site.ids.remove(&host);
 }
 
 /// Ends all faults of hosts and links. Damaged files remain.
-pub(crate) fn end_faults(site: &mut Site) {
+pub(crate) fn end_faults(site: &mut RoundHosts) {
     site.heal_network();
     for host in site.model.all() {
         match site.model.voter_mut(host).fault {
@@ -182,7 +187,7 @@ pub(crate) fn end_faults(site: &mut Site) {
 }
 
 /// Waits until every member reports a healthy cluster, and follows the advice of those that have given up.
-pub(crate) fn settle(site: &mut Site) -> Outcome {
+pub(crate) fn settle(site: &mut RoundHosts) -> Outcome {
     loop {
         let next = site.wait(Invariant::Progress, |site| {
             accept_reported_loss(site);
@@ -210,7 +215,7 @@ pub(crate) fn settle(site: &mut Site) -> Outcome {
 }
 
 /// Ends the timeline if a damaged single member reports a loss, and dismisses the report as it advises.
-fn accept_reported_loss(site: &mut Site) {
+fn accept_reported_loss(site: &mut RoundHosts) {
     let [
         Voter {
             host,
@@ -234,7 +239,7 @@ fn accept_reported_loss(site: &mut Site) {
 ///
 /// The member cannot know that they were never committed. The timeline continues, so the history check still fails if
 /// a client had an acknowledgement for one. Any other report, such as that of a divergence, remains and fails the round.
-fn accept_lost_uncommitted_entries(site: &mut Site) {
+fn accept_lost_uncommitted_entries(site: &mut RoundHosts) {
     for host in site.model.damaged_without_quorum.clone() {
         if let Some((report, file)) = loss_report(site, host)
             && report.contains("no other voter has its entries")
@@ -246,7 +251,7 @@ fn accept_lost_uncommitted_entries(site: &mut Site) {
 }
 
 /// Returns a member's report of a loss, and the file whose removal dismisses it.
-fn loss_report(site: &Site, host: HostId) -> Option<(String, PathBuf)> {
+fn loss_report(site: &RoundHosts, host: HostId) -> Option<(String, PathBuf)> {
     let status = site.status(host).ok()?;
     let checks = status["checks"].as_array()?.iter();
     let mut reports = checks.filter(|check| check["name"] == "data-loss");
@@ -259,7 +264,7 @@ fn loss_report(site: &Site, host: HostId) -> Option<(String, PathBuf)> {
 }
 
 /// Returns the member ID of each host, if all of them report a healthy cluster with the voters of the model.
-fn healthy_ids(site: &Site) -> Result<Vec<(HostId, String)>, String> {
+fn healthy_ids(site: &RoundHosts) -> Result<Vec<(HostId, String)>, String> {
     let voters = site.model.voters.len();
     let member_id = |host| {
         let status = site
@@ -279,7 +284,7 @@ fn healthy_ids(site: &Site) -> Result<Vec<(HostId, String)>, String> {
 }
 
 /// Checks that only damaged members were replaced, and updates the model for a healthy cluster.
-fn accept_ids(site: &mut Site, ids: Vec<(HostId, String)>) -> Outcome {
+fn accept_ids(site: &mut RoundHosts, ids: Vec<(HostId, String)>) -> Outcome {
     for (host, id) in ids {
         let previous = site.ids.insert(host, id.clone());
         let is_replaced = previous.as_ref().is_some_and(|previous| *previous != id);
@@ -311,14 +316,14 @@ fn accept_ids(site: &mut Site, ids: Vec<(HostId, String)>) -> Outcome {
 }
 
 /// Copies a data directory at one instant, as a snapshot of a virtual machine does.
-pub(crate) fn take_image(site: &mut Site, host: HostId) {
+pub(crate) fn take_image(site: &mut RoundHosts, host: HostId) {
     site.freeze(host);
     files::copy(&site.data_dir(host), &site.image(host));
     site.unfreeze(host);
 }
 
 /// Runs the commands that a stopped member advises, as printed. Where it prints none, follows the manual.
-fn follow_advice(site: &mut Site, host: HostId) -> Outcome {
+fn follow_advice(site: &mut RoundHosts, host: HostId) -> Outcome {
     let advice = site.status(host).err().unwrap_or_default() + &logged_text(site, host);
     let advised = |prefix: &str| {
         let mut quoted = advice.split('`').skip(1).step_by(2);
@@ -353,7 +358,7 @@ fn follow_advice(site: &mut Site, host: HostId) -> Outcome {
 }
 
 /// Returns the text in the fields of a host's last log line.
-fn logged_text(site: &Site, host: HostId) -> String {
+fn logged_text(site: &RoundHosts, host: HostId) -> String {
     let line = site.last_log_line(host);
     match serde_json::from_str(&line) {
         Ok(Value::Object(fields)) => fields
@@ -365,13 +370,13 @@ fn logged_text(site: &Site, host: HostId) -> String {
     }
 }
 
-pub(crate) fn end_timeline(site: &mut Site) {
+pub(crate) fn end_timeline(site: &mut RoundHosts) {
     site.stop_load();
     site.model.has_timeline_ended = true;
 }
 
 /// Makes a host the only member of a new cluster with a printed command.
-pub(crate) fn recover_on(site: &mut Site, host: HostId, command: &str) -> Outcome {
+pub(crate) fn recover_on(site: &mut RoundHosts, host: HostId, command: &str) -> Outcome {
     site.note(&format!("  `{command}` on m{host}"));
     site.stop(host)?;
     let recovered = site.shell(host, command);

@@ -12,7 +12,7 @@ use kvorum_tests::process::repo_path;
 use crate::actions::{ACTIONS, Action, SABOTAGE};
 use crate::invariant::{Invariant, Outcome};
 use crate::model::{HostId, Role};
-use crate::site::Site;
+use crate::site::RoundHosts;
 use crate::summary::Summary;
 use crate::{checks, files, operator, statements};
 
@@ -233,7 +233,7 @@ fn round(
         dir.display()
     );
 
-    let site = &mut Site::new(dir, &options.binary, seed);
+    let site = &mut RoundHosts::new(dir, &options.binary, seed);
     // Three is coprime to the number of shapes, so each shape gets such rounds.
     site.model.is_listed = options.listed || (seed % 3 == 2);
 
@@ -254,9 +254,9 @@ fn round(
 ///
 /// Later checks would wait for the same fault to end, so a round reports only the first.
 fn check_accuracy(
-    site: &mut Site,
+    site: &mut RoundHosts,
     summary: &mut Summary,
-    check: fn(&mut Site) -> Outcome,
+    check: fn(&mut RoundHosts) -> Outcome,
 ) -> Outcome {
     if summary.count(&[Invariant::TruthfulStatus]) > 0 {
         return Ok(());
@@ -271,7 +271,7 @@ fn check_accuracy(
     }
 }
 
-fn episode(site: &mut Site, actions: &[Action], summary: &mut Summary) -> Outcome {
+fn episode(site: &mut RoundHosts, actions: &[Action], summary: &mut Summary) -> Outcome {
     site.start_load();
     site.pause(Duration::from_millis(500))?;
 
@@ -305,7 +305,7 @@ fn episode(site: &mut Site, actions: &[Action], summary: &mut Summary) -> Outcom
 }
 
 /// Chooses a possible action and its host. The leader depends on timing, so a seed repeats a round only roughly.
-fn choose(site: &mut Site, actions: &[Action]) -> Option<(Action, HostId)> {
+fn choose(site: &mut RoundHosts, actions: &[Action]) -> Option<(Action, HostId)> {
     let intact = site.model.intact();
     if intact.is_empty() || site.model.has_timeline_ended {
         return None;

@@ -47,7 +47,7 @@ enum Service {
     },
 }
 
-pub(crate) struct Site {
+pub(crate) struct RoundHosts {
     pub(crate) model: Model,
     pub(crate) random: Rng,
     /// The time in which anything that must eventually happen has to happen.
@@ -69,7 +69,7 @@ pub(crate) struct Site {
 }
 
 /// Hosts and files.
-impl Site {
+impl RoundHosts {
     /// Creates hosts with empty disks below `dir`, and installs `binary` on them.
     pub(crate) fn new(dir: &Path, binary: &Path, seed: u64) -> Self {
         let network = Network::with_hosts(HOSTS).expect("failed to create network namespaces");
@@ -192,7 +192,7 @@ impl Site {
 }
 
 /// Processes.
-impl Site {
+impl RoundHosts {
     /// Returns a command for a host, in whose environment `kvorum` finds the host's member.
     fn command(&self, host: HostId, program: &Path) -> Command {
         let mut command = self.network.host(host).command(program);
@@ -431,7 +431,7 @@ impl Site {
 }
 
 /// Clients.
-impl Site {
+impl RoundHosts {
     /// Gives the clients the current certificate files, and the URLs of these hosts.
     pub(crate) fn set_endpoints(&mut self, hosts: &[HostId]) {
         let files = Files::in_dir(&self.dir.join("client"), "root");
@@ -498,7 +498,7 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for RoundHosts {
     /// Replaces each disk with a copy of its files, which outlives the mount.
     fn drop(&mut self) {
         (1..=HOSTS).for_each(|host| self.kill(host));

@@ -26,12 +26,12 @@ const B: Application = ("b", "b/", "b0");
 /// May only read its range.
 const READER: Application = ("reader", "a/", "a0");
 
-struct Site {
+struct MemberWithApps {
     running: Running,
     _dir: TempDir,
 }
 
-impl Site {
+impl MemberWithApps {
     async fn start(options: MemberOptions, applications: &[Application]) -> Self {
         let dir = TempDir::new();
         let running = Running::start_with(dir.join("data"), options).await;
@@ -123,7 +123,7 @@ async fn leak_of_keys_stops_only_its_author_until_it_shrinks() {
     for (options, key_bytes, value_bytes) in
         [(small_quota(), 4, VALUE_BYTES), (small_index, 1000, 1)]
     {
-        let site = Site::start(options, &[A, B]).await;
+        let site = MemberWithApps::start(options, &[A, B]).await;
         let handle = &site.running.handle;
         for _ in 0..10 {
             site.put("b", "b/history", VALUE_BYTES).await.expect("fits");
@@ -192,7 +192,7 @@ async fn history_never_counts_against_a_share() {
             compaction: CompactionPolicy::BySize,
             ..options
         };
-        let site = Site::start(options, &[A, B]).await;
+        let site = MemberWithApps::start(options, &[A, B]).await;
         let handle = &site.running.handle;
         site.leak_keys(key_bytes, value_bytes).await;
 
@@ -226,7 +226,7 @@ async fn full_index_accepts_puts_after_a_single_delete() {
         compaction: CompactionPolicy::BySize,
         ..MemberOptions::default()
     };
-    let site = Site::start(options, &[A]).await;
+    let site = MemberWithApps::start(options, &[A]).await;
     assert_eq!(site.leak_keys(1000, 1).await, Error::NoSpace);
 
     let all = pb::DeleteRangeRequest {
@@ -247,7 +247,7 @@ async fn lease_takes_only_the_keys_whose_deletion_fits_into_memory() {
         pool_bytes: POOL_BYTES,
         ..MemberOptions::default()
     };
-    let site = Site::start(options, &[A, B]).await;
+    let site = MemberWithApps::start(options, &[A, B]).await;
     let handle = &site.running.handle;
     let root = AuthInfo::internal();
     let put = async |number: usize, lease| {
@@ -293,14 +293,14 @@ async fn owner_of_the_whole_store_has_no_share() {
         (small_quota(), &[all_keys, B]),
         (as_etcd, &[A, B]),
     ] {
-        let site = Site::start(options, applications).await;
+        let site = MemberWithApps::start(options, applications).await;
         assert_eq!(site.leak_keys(4, VALUE_BYTES).await, Error::NoSpace);
     }
 }
 
 #[tokio::test]
 async fn measurement_follows_writes_deletions_and_compactions() {
-    let site = Site::start(MemberOptions::default(), &[A, B]).await;
+    let site = MemberWithApps::start(MemberOptions::default(), &[A, B]).await;
     let handle = &site.running.handle;
     let root = AuthInfo::internal();
     let mut random = seeded_rng();
@@ -355,7 +355,7 @@ async fn leak_of_leases_stops_only_its_author_and_can_be_cleaned_up() {
         pool_bytes: 2 << 20,
         ..MemberOptions::default()
     };
-    let site = Site::start(options, &[A, B]).await;
+    let site = MemberWithApps::start(options, &[A, B]).await;
     let handle = &site.running.handle;
     let used = site.grant("a", 600).await.expect("the first");
     let put = pb::PutRequest::new("a/key", "v").with_lease(used);
@@ -386,7 +386,7 @@ async fn leases_of_a_removed_application_do_not_stop_the_last_one() {
         pool_bytes: 2 << 20,
         ..MemberOptions::default()
     };
-    let site = Site::start(options, &[A, B]).await;
+    let site = MemberWithApps::start(options, &[A, B]).await;
     site.leak_leases().await;
 
     // Without a neighbor, `b` has no share. The other member has no memory left.
@@ -399,7 +399,7 @@ async fn leases_of_a_removed_application_do_not_stop_the_last_one() {
 
 #[tokio::test]
 async fn large_denied_write_never_enters_the_log() {
-    let site = Site::start(MemberOptions::default(), &[A, B]).await;
+    let site = MemberWithApps::start(MemberOptions::default(), &[A, B]).await;
     let handle = &site.running.handle;
     site.put("a", "a/key", 1).await.expect("fits");
 
@@ -422,7 +422,7 @@ async fn large_denied_write_never_enters_the_log() {
 async fn flood_of_expensive_transactions_lets_others_go_first() {
     const FLOOD: i64 = 40;
 
-    let site = Site::start(MemberOptions::default(), &[A, B]).await;
+    let site = MemberWithApps::start(MemberOptions::default(), &[A, B]).await;
     let handle = &site.running.handle;
     for batch in 0..10 {
         let pairs = (0..100).map(|n| (format!("a/{batch}/{n}").into_bytes(), b"v".to_vec()));

@@ -66,8 +66,8 @@ fn set_password(member: &Member, user: &str, password: &str) {
     succeeded(&passwd.expect("starts")).expect("changes the password");
 }
 
-/// A site with backups, and the credentials of its clients.
-struct Site {
+/// A member with backups, and the credentials of its clients.
+struct BackedUpMember {
     member: Member,
     target: PathBuf,
     /// Loses the prefix `/payroll/`.
@@ -78,7 +78,7 @@ struct Site {
     gone: Files,
 }
 
-impl Site {
+impl BackedUpMember {
     fn start(dir: &TestDir) -> Self {
         let target = dir.path().join("backups");
         fs::create_dir(&target).expect("creates");
@@ -170,7 +170,7 @@ async fn restore_to_an_earlier_point_withholds_ended_and_later_access() {
     ];
 
     let dir = TestDir::new("going-back-restore");
-    let mut site = Site::start(&dir);
+    let mut site = BackedUpMember::start(&dir);
     run(&site.member, &["put", "k", "after"]);
     site.end_access();
     let out = dir.path().join("clients");
@@ -213,7 +213,7 @@ async fn snapshot_restore_withholds_what_old_files_or_backups_have_ended() {
     const FLAGS: [&str; 2] = ["--from=saved.db", "--recovery-key=recovery.key"];
 
     let dir = TestDir::new("going-back-snapshot");
-    let mut site = Site::start(&dir);
+    let mut site = BackedUpMember::start(&dir);
     let file = dir.path().join("saved.db").display().to_string();
     run(&site.member, &["snapshot", "save", &file]);
     site.end_access();
@@ -251,7 +251,7 @@ async fn snapshot_restore_withholds_what_old_files_or_backups_have_ended() {
 #[ignore = "slow tier: long"]
 async fn recovery_applies_the_backups_when_they_respond() {
     let dir = TestDir::new("going-back-recovery");
-    let mut site = Site::start(&dir);
+    let mut site = BackedUpMember::start(&dir);
     run(&site.member, &["user", "add", "clerk:leaked-password"]);
     site.member.stop();
     let survivor = copy_disk(&site.member);
@@ -293,7 +293,7 @@ async fn recovery_applies_the_backups_when_they_respond() {
 #[ignore = "slow tier: long"]
 async fn backups_of_a_copy_leave_a_healthy_cluster_unchanged() {
     let dir = TestDir::new("going-back-copy");
-    let mut site = Site::start(&dir);
+    let mut site = BackedUpMember::start(&dir);
     site.member.stop();
     let original = copy_disk(&site.member);
 
@@ -354,7 +354,7 @@ fn force_single(data_dir: &Path) -> String {
 #[ignore = "slow tier: long"]
 async fn reinstated_files_keep_access_ended() {
     let dir = TestDir::new("going-back-reinstated");
-    let mut site = Site::start(&dir);
+    let mut site = BackedUpMember::start(&dir);
     site.member.stop();
     let earlier = copy_disk(&site.member);
     site.member.set_flags([format!(
@@ -391,7 +391,7 @@ async fn reinstated_files_keep_access_ended() {
 #[ignore = "slow tier: long"]
 async fn no_way_back_undoes_a_lockout() {
     let dir = TestDir::new("going-back-lockout");
-    let mut site = Site::start(&dir);
+    let mut site = BackedUpMember::start(&dir);
     let out = dir.path().join("clients");
     let out_flag = format!("--out-dir={}", out.display());
     run(&site.member, &["admin", "add", "stolen", &out_flag]);

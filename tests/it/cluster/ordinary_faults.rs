@@ -58,7 +58,7 @@ async fn serves_after_every_ordinary_fault_that_etcd_survives() {
         &(|dir: &TestDir| Member::etcd(&etcd, dir)) as &dyn Fn(&TestDir) -> Member,
         &Member::plain,
     ] {
-        let mut site = Site::start(new_member);
+        let mut site = SharedDiskCluster::start(new_member);
         for (round, fault) in FAULTS.into_iter().enumerate() {
             let down = site.inject(fault, round).await;
 
@@ -80,14 +80,14 @@ async fn serves_after_every_ordinary_fault_that_etcd_survives() {
 }
 
 /// Three members whose data directories share a small disk.
-struct Site {
+struct SharedDiskCluster {
     cluster: Cluster,
     /// Path of that disk outside of its mount namespace.
     disk: PathBuf,
     _namespace: Process,
 }
 
-impl Site {
+impl SharedDiskCluster {
     fn start(new_member: &dyn Fn(&TestDir) -> Member) -> Self {
         let dir = TestDir::new("ordinary-faults");
         let mount = dir.path().display();

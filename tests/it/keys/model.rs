@@ -48,13 +48,13 @@ struct Mark {
     state: State,
 }
 
-struct Site {
+struct EditedMember {
     member: Member,
     users: [Files; 2],
     rng: Rng,
 }
 
-impl Site {
+impl EditedMember {
     async fn start() -> Self {
         let dir = TestDir::new("keys-model");
         let allowed = format!("--backup-allowed-paths={}", dir.path().display());
@@ -298,7 +298,7 @@ fn check_row(preview: &str, name: &str, before: Option<&Bytes>, after: Option<&B
 #[tokio::test]
 #[ignore = "slow tier: long"]
 async fn rollback_is_exact_before_and_after_a_compaction() {
-    let mut site = Site::start().await;
+    let mut site = EditedMember::start().await;
 
     for round in 0..scaled(4) {
         let mark = site.mark().await;
@@ -325,7 +325,7 @@ async fn rollback_is_exact_before_and_after_a_compaction() {
 #[tokio::test]
 #[ignore = "slow tier: long"]
 async fn time_resolves_only_in_the_timeline_of_a_restored_cluster() {
-    let mut site = Site::start().await;
+    let mut site = EditedMember::start().await;
     let good = site.mark().await;
     site.member.run_ok(&["del", "--prefix", FOLDER]);
     let ruined = site.mark().await;
@@ -364,7 +364,7 @@ async fn time_after_a_corrected_clock_is_not_guessed() {
     if program_or_skip("faketime").is_none() || !can_unshare_or_skip("mount namespaces", "-rm") {
         return;
     }
-    let mut site = Site::start().await;
+    let mut site = EditedMember::start().await;
 
     let ahead = [
         "unshare",

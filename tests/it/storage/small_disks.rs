@@ -29,7 +29,7 @@ const VALUE_BYTES: usize = 540 << 10;
 const WRITERS: usize = 4;
 
 /// A cluster whose members each have a tmpfs, which outlives their processes.
-struct Site {
+struct SmallDiskCluster {
     cluster: Cluster,
     /// The mounts, as the test reaches them.
     disks: Vec<PathBuf>,
@@ -38,7 +38,7 @@ struct Site {
     _mounts: Process,
 }
 
-impl Site {
+impl SmallDiskCluster {
     /// Creates one member for each disk size in MiB, and starts none.
     fn new(name: &str, sizes_mib: &[usize]) -> Option<Self> {
         Self::with_options(name, sizes_mib, "rw")
@@ -225,7 +225,7 @@ impl Site {
 #[tokio::test]
 #[ignore = "slow tier: long"]
 async fn smallest_disk_limits_the_history_also_while_it_is_absent() {
-    let Some(mut site) = Site::new("unequal-disks", &[160, 160, 900]) else {
+    let Some(mut site) = SmallDiskCluster::new("unequal-disks", &[160, 160, 900]) else {
         return;
     };
     site.start();
@@ -247,7 +247,7 @@ async fn smallest_disk_limits_the_history_also_while_it_is_absent() {
 #[tokio::test]
 #[ignore = "slow tier: long"]
 async fn history_gives_way_on_a_shared_disk() {
-    let Some(mut site) = Site::new("shared-disk", &[1000]) else {
+    let Some(mut site) = SmallDiskCluster::new("shared-disk", &[1000]) else {
         return;
     };
     site.start();
@@ -259,7 +259,7 @@ async fn history_gives_way_on_a_shared_disk() {
 #[tokio::test]
 #[ignore = "slow tier"]
 async fn explicit_retention_gives_way_on_a_shared_disk() {
-    let Some(mut site) = Site::new("shared-disk-retention", &[1000]) else {
+    let Some(mut site) = SmallDiskCluster::new("shared-disk-retention", &[1000]) else {
         return;
     };
     let retention = "--auto-compaction-retention=24h";
@@ -274,7 +274,7 @@ async fn explicit_retention_gives_way_on_a_shared_disk() {
 #[tokio::test]
 #[ignore = "slow tier: long"]
 async fn store_that_is_too_large_for_its_disk_keeps_working() {
-    let Some(mut site) = Site::new("outgrown-disk", &[160]) else {
+    let Some(mut site) = SmallDiskCluster::new("outgrown-disk", &[160]) else {
         return;
     };
     site.start();
@@ -304,7 +304,7 @@ async fn store_that_is_too_large_for_its_disk_keeps_working() {
 #[tokio::test]
 #[ignore = "slow tier: long"]
 async fn member_with_space_rejects_puts_while_a_majority_is_full() {
-    let Some(mut site) = Site::new("full-majority", &[128, 128, 900]) else {
+    let Some(mut site) = SmallDiskCluster::new("full-majority", &[128, 128, 900]) else {
         return;
     };
     site.cluster
@@ -320,7 +320,7 @@ async fn member_with_space_rejects_puts_while_a_majority_is_full() {
 #[tokio::test]
 #[ignore = "slow tier: long"]
 async fn backups_pause_before_the_store_lacks_space() {
-    let Some(mut site) = Site::new("backups-beside-data", &[200]) else {
+    let Some(mut site) = SmallDiskCluster::new("backups-beside-data", &[200]) else {
         return;
     };
     site.back_up_on(0);
@@ -342,7 +342,8 @@ async fn backups_pause_before_the_store_lacks_space() {
 #[tokio::test]
 #[ignore = "slow tier: long"]
 async fn backups_of_a_small_store_warn_and_then_pause_for_the_last_inodes() {
-    let Some(mut site) = Site::with_options("backup-inodes", &[600], "nr_inodes=1000") else {
+    let Some(mut site) = SmallDiskCluster::with_options("backup-inodes", &[600], "nr_inodes=1000")
+    else {
         return;
     };
     site.back_up_on(0);
@@ -371,7 +372,7 @@ async fn backups_of_a_small_store_warn_and_then_pause_for_the_last_inodes() {
 #[tokio::test]
 #[ignore = "slow tier: long"]
 async fn member_without_space_for_a_snapshot_is_not_online() {
-    let Some(mut site) = Site::new("snapshot-too-large", &[400, 400, 400]) else {
+    let Some(mut site) = SmallDiskCluster::new("snapshot-too-large", &[400, 400, 400]) else {
         return;
     };
     site.start();
@@ -412,7 +413,7 @@ async fn random_load_and_faults_need_no_person() {
     for seed in seeds(1) {
         let mut rng = Rng::with_seed(seed);
         let sizes = [(); 3].map(|()| [128, 160, 200, 400, 900][rng.usize(..5)]);
-        let Some(mut site) = Site::new("random-disks", &sizes) else {
+        let Some(mut site) = SmallDiskCluster::new("random-disks", &sizes) else {
             return;
         };
         let backups = rng.bool().then(|| rng.usize(..3));
@@ -435,7 +436,7 @@ async fn random_load_and_faults_need_no_person() {
 }
 
 /// Any request may fail here, because a fault can take the quorum.
-async fn random_step(site: &mut Site, rng: &mut Rng) {
+async fn random_step(site: &mut SmallDiskCluster, rng: &mut Rng) {
     let index = rng.usize(..3);
     match rng.u8(..10) {
         0..=2 => {

@@ -8,11 +8,11 @@ use kvorum_tests::process::kvorum_bin;
 use kvorum_tests::skip::{can_unshare_or_skip, program_or_skip};
 use kvorum_tests::until::until;
 
-use super::site::{APP, CLIENT, MEMBERS, Site};
+use super::site::{APP, CLIENT, MEMBERS, NetworkedCluster};
 
 /// Waits until member list, certificates and `pki/endpoints` of all members have these addresses.
 #[track_caller]
-fn wait_settled(site: &Site, addresses: [&str; 3]) {
+fn wait_settled(site: &NetworkedCluster, addresses: [&str; 3]) {
     for (host, address) in MEMBERS.into_iter().zip(addresses) {
         until(|| site.put(APP, address));
         let row = format!("m{host} started https://{address}:2380 https://{address}:2379 ");
@@ -33,7 +33,7 @@ fn wait_settled(site: &Site, addresses: [&str; 3]) {
     }
 }
 
-fn move_all(site: &Site) -> [String; 3] {
+fn move_all(site: &NetworkedCluster) -> [String; 3] {
     site.network.set_address(CLIENT, "10.88.0.4");
     MEMBERS.map(|host| {
         site.network.set_address(host, &format!("10.88.0.{host}"));
@@ -44,7 +44,7 @@ fn move_all(site: &Site) -> [String; 3] {
 #[test]
 #[ignore = "slow tier: long"]
 fn member_follows_address_change() {
-    let Some(mut site) = Site::new("new-address") else {
+    let Some(mut site) = NetworkedCluster::new("new-address") else {
         return;
     };
 
@@ -69,7 +69,7 @@ fn member_follows_address_change() {
 fn member_keeps_address_that_no_interface_has() {
     const PUBLIC: &str = "10.77.0.52";
 
-    let Some(mut site) = Site::new("nat") else {
+    let Some(mut site) = NetworkedCluster::new("nat") else {
         return;
     };
     site.network
@@ -95,7 +95,7 @@ fn member_keeps_address_that_no_interface_has() {
 
 #[test]
 fn imported_member_remembers_its_address() {
-    let Some(mut site) = Site::with_members("imported", 1) else {
+    let Some(mut site) = NetworkedCluster::with_members("imported", 1) else {
         return;
     };
     let snapshot = site.path("snapshot.db").display().to_string();
@@ -124,7 +124,7 @@ fn imported_member_remembers_its_address() {
 #[test]
 #[ignore = "slow tier: long"]
 fn members_swap_addresses() {
-    let Some(mut site) = Site::with_members("swap", 3) else {
+    let Some(mut site) = NetworkedCluster::with_members("swap", 3) else {
         return;
     };
 
@@ -141,7 +141,7 @@ fn members_swap_addresses() {
 #[test]
 #[ignore = "slow tier: long"]
 fn unmoved_member_reconnects_moved_peers() {
-    let Some(mut site) = Site::with_members("two-move", 3) else {
+    let Some(mut site) = NetworkedCluster::with_members("two-move", 3) else {
         return;
     };
 
@@ -162,7 +162,7 @@ fn unmoved_member_reconnects_moved_peers() {
 #[test]
 #[ignore = "slow tier: long"]
 fn relocate_recovers_cluster_in_new_subnet() {
-    let Some(mut site) = Site::with_members("subnet", 3) else {
+    let Some(mut site) = NetworkedCluster::with_members("subnet", 3) else {
         return;
     };
 
@@ -190,7 +190,7 @@ fn relocate_recovers_cluster_in_new_subnet() {
 #[test]
 #[ignore = "slow tier: long"]
 fn dns_names_follow_address_change() {
-    let Some(mut site) = Site::new("names") else {
+    let Some(mut site) = NetworkedCluster::new("names") else {
         return;
     };
     site.set_names(&MEMBERS.map(address));
@@ -203,7 +203,7 @@ fn dns_names_follow_address_change() {
 
 #[test]
 fn members_serve_ipv4_and_ipv6() {
-    let Some(mut site) = Site::new("dual-stack") else {
+    let Some(mut site) = NetworkedCluster::new("dual-stack") else {
         return;
     };
 
@@ -229,7 +229,7 @@ fn members_serve_ipv4_and_ipv6() {
 #[test]
 #[ignore = "slow tier: long"]
 fn members_restart_while_their_names_do_not_resolve() {
-    let Some(mut site) = Site::new("no-names") else {
+    let Some(mut site) = NetworkedCluster::new("no-names") else {
         return;
     };
     site.set_names(&MEMBERS.map(address));
@@ -241,7 +241,7 @@ fn members_restart_while_their_names_do_not_resolve() {
     site.power_off(&[1, 2]);
     site.set_names(&[]);
     site.start(&[1]);
-    let wait_status = |site: &Site, is_reported| {
+    let wait_status = |site: &NetworkedCluster, is_reported| {
         until(|| {
             let status = text(&site.member(1).run_cli(&["status"]));
             (status.contains("failed to resolve m2") == is_reported)
@@ -267,7 +267,7 @@ fn members_restart_while_their_names_do_not_resolve() {
 
 #[test]
 fn member_keeps_its_address_while_only_another_interface_has_one() {
-    let Some(mut site) = Site::with_members("late-address", 1) else {
+    let Some(mut site) = NetworkedCluster::with_members("late-address", 1) else {
         return;
     };
 

@@ -11,11 +11,11 @@ use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
-use super::site::{CLIENT, MEMBERS, Site};
+use super::site::{CLIENT, MEMBERS, NetworkedCluster};
 
 const RULES: &str = "packaging/alerts.yaml";
 
-fn start_prometheus(site: &Site) -> Process {
+fn start_prometheus(site: &NetworkedCluster) -> Process {
     let config = json!({
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
         "rule_files": [repo_path(RULES)],
@@ -27,14 +27,18 @@ fn start_prometheus(site: &Site) -> Process {
     Process::spawn(command, "prometheus")
 }
 
-fn set_targets(site: &Site) {
+fn set_targets(site: &NetworkedCluster) {
     let members = MEMBERS.map(|host| format!("{}:2381", address(host)));
     let targets = json!([{"targets": members}]);
     fs::write(site.path("targets.json"), targets.to_string()).expect("writes");
 }
 
 /// Returns the values of a label in the result of a query.
-fn query(site: &Site, expression: &str, label: &str) -> Result<BTreeSet<String>, String> {
+fn query(
+    site: &NetworkedCluster,
+    expression: &str,
+    label: &str,
+) -> Result<BTreeSet<String>, String> {
     let mut curl = site.network.host(CLIENT).command("curl");
     curl.args([
         "-sSf",
@@ -63,7 +67,9 @@ fn query(site: &Site, expression: &str, label: &str) -> Result<BTreeSet<String>,
 #[test]
 #[ignore = "slow tier"]
 fn rules_fire_only_on_faults() {
-    let Some(mut site) = program_or_skip("prometheus").and_then(|_| Site::new("alerts")) else {
+    let Some(mut site) =
+        program_or_skip("prometheus").and_then(|_| NetworkedCluster::new("alerts"))
+    else {
         return;
     };
 
@@ -98,7 +104,7 @@ fn rules_fire_only_on_faults() {
     let active = query(&site, r#"ALERTS{check!="slow-disk"}"#, "alertname");
     assert_eq!(active, Ok(BTreeSet::new()));
 
-    let wait_for = |site: &Site, label: &str, expected: &BTreeSet<String>| {
+    let wait_for = |site: &NetworkedCluster, label: &str, expected: &BTreeSet<String>| {
         until(|| {
             let seen = query(site, "last_over_time(ALERTS[10m])", label)?;
             let missing: Vec<_> = expected.difference(&seen).collect();

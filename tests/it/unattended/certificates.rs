@@ -10,13 +10,13 @@ use kvorum_tests::process::write_private;
 use kvorum_tests::until::until;
 use kvorum_types::Timestamp;
 
-use super::site::{CLIENT, Site};
+use super::site::{CLIENT, NetworkedCluster};
 use crate::ca::known_ca::{DAY, DAY_S, KnownCa};
 
 #[test]
 #[ignore = "slow tier: long"]
 fn renews_expired_certificates_unless_revoked() {
-    let Some(mut site) = Site::with_members("renewal", 1) else {
+    let Some(mut site) = NetworkedCluster::with_members("renewal", 1) else {
         return;
     };
 
@@ -35,7 +35,8 @@ fn renews_expired_certificates_unless_revoked() {
         .split_whitespace()
         .find(|word| word.starts_with("kv1."))
         .expect("a token");
-    let out_dir = |site: &Site, user| format!("--out-dir={}", site.path(user).display());
+    let out_dir =
+        |site: &NetworkedCluster, user| format!("--out-dir={}", site.path(user).display());
     site.member(CLIENT).run_ok(&[
         "app",
         "add",
@@ -45,7 +46,7 @@ fn renews_expired_certificates_unless_revoked() {
         &out_dir(&site, "remote"),
     ]);
 
-    let renew = |site: &Site, user| {
+    let renew = |site: &NetworkedCluster, user| {
         succeeded(
             &site
                 .member(CLIENT)
@@ -82,7 +83,7 @@ fn renews_expired_certificates_unless_revoked() {
 
 #[test]
 fn reissue_leaves_other_keys_alone() {
-    let Some(site) = Site::with_members("replaced", 1) else {
+    let Some(site) = NetworkedCluster::with_members("replaced", 1) else {
         return;
     };
 
@@ -125,7 +126,7 @@ fn reissue_leaves_other_keys_alone() {
 
 #[test]
 fn status_reports_expiring_certificates_in_use() {
-    let Some(site) = Site::with_members("expiring", 1) else {
+    let Some(site) = NetworkedCluster::with_members("expiring", 1) else {
         return;
     };
 
@@ -147,7 +148,7 @@ fn status_reports_expiring_certificates_in_use() {
 #[test]
 #[ignore = "slow tier: long"]
 fn local_commands_work_without_quorum() {
-    let Some(mut site) = Site::with_members("no-quorum", 2) else {
+    let Some(mut site) = NetworkedCluster::with_members("no-quorum", 2) else {
         return;
     };
 
@@ -175,7 +176,7 @@ fn local_commands_work_without_quorum() {
 
 #[test]
 fn expired_server_certificate_fails_only_readiness() {
-    let Some(mut site) = Site::new("expired-server") else {
+    let Some(mut site) = NetworkedCluster::new("expired-server") else {
         return;
     };
 

@@ -12,7 +12,7 @@ use kvorum_tests::process::kvorum_bin;
 use kvorum_tests::until::until;
 use kvorum_types::Timestamp;
 
-use super::site::{APP, CLIENT, MEMBERS, Site};
+use super::site::{APP, CLIENT, MEMBERS, NetworkedCluster};
 use crate::ca::known_ca::DAY_S;
 
 const ALL: [usize; 4] = [1, 2, 3, CLIENT];
@@ -22,14 +22,14 @@ fn in_1970() -> i64 {
     DAY_S - Timestamp::now().unix_s()
 }
 
-fn wait_status(site: &Site, host: usize, part: &str) {
+fn wait_status(site: &NetworkedCluster, host: usize, part: &str) {
     site.wait_output(host, &["status"], |status| status.contains(part));
 }
 
 #[test]
 #[ignore = "slow tier: long"]
 fn serves_after_long_downtime() {
-    let Some(mut site) = Site::with_members("shelf", 3) else {
+    let Some(mut site) = NetworkedCluster::with_members("shelf", 3) else {
         return;
     };
 
@@ -52,7 +52,7 @@ fn serves_after_long_downtime() {
 #[test]
 #[ignore = "slow tier: long"]
 fn removed_member_stays_rejected_after_downtime() {
-    let Some(mut site) = Site::with_members("removed-shelf", 3) else {
+    let Some(mut site) = NetworkedCluster::with_members("removed-shelf", 3) else {
         return;
     };
 
@@ -92,7 +92,7 @@ fn files_below(dir: &Path) -> BTreeSet<PathBuf> {
 #[test]
 #[ignore = "slow tier: long"]
 fn start_in_future_keeps_access_and_backups() {
-    let Some(mut site) = Site::new("future") else {
+    let Some(mut site) = NetworkedCluster::new("future") else {
         return;
     };
 
@@ -143,7 +143,7 @@ fn start_in_future_keeps_access_and_backups() {
 #[test]
 #[ignore = "slow tier: long"]
 fn restore_rejects_a_time_that_may_precede_writes_without_a_clock() {
-    let Some(mut site) = Site::new("undated") else {
+    let Some(mut site) = NetworkedCluster::new("undated") else {
         return;
     };
 
@@ -186,7 +186,7 @@ fn restore_rejects_a_time_that_may_precede_writes_without_a_clock() {
 #[test]
 #[ignore = "slow tier: long"]
 fn recovers_from_leader_clock_one_year_ahead() {
-    let Some(mut site) = Site::with_members("leader-ahead", 3) else {
+    let Some(mut site) = NetworkedCluster::with_members("leader-ahead", 3) else {
         return;
     };
 
@@ -218,7 +218,7 @@ fn recovers_from_leader_clock_one_year_ahead() {
 #[test]
 #[ignore = "slow tier: long"]
 fn cluster_created_in_1970_survives_clock_sync() {
-    let Some(mut site) = Site::new("created-1970") else {
+    let Some(mut site) = NetworkedCluster::new("created-1970") else {
         return;
     };
 
@@ -236,7 +236,7 @@ fn cluster_created_in_1970_survives_clock_sync() {
 #[test]
 #[ignore = "slow tier: long"]
 fn skewed_members_serve_correct_clients() {
-    let Some(mut site) = Site::with_members("boot-1970", 3) else {
+    let Some(mut site) = NetworkedCluster::with_members("boot-1970", 3) else {
         return;
     };
 

@@ -10,7 +10,7 @@ use kvorum_tests::until::{WAIT_TIMEOUT, until};
 use rustix::process::Signal;
 
 use super::notifications::receiver;
-use super::site::Site;
+use super::site::NetworkedCluster;
 
 /// Waits until the output of a command contains all of `parts`.
 #[track_caller]
@@ -138,7 +138,7 @@ fn restart_of_a_single_member_is_a_shutdown() {
 #[test]
 #[ignore = "slow tier"]
 fn command_on_the_only_host_that_returns_names_the_lost_quorum() {
-    let Some(mut site) = Site::with_members("survivor", 3) else {
+    let Some(mut site) = NetworkedCluster::with_members("survivor", 3) else {
         return;
     };
     site.power_off(&[1, 2, 3]);

@@ -9,11 +9,11 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
 
-use super::site::Site;
+use super::site::NetworkedCluster;
 
 #[test]
 fn missing_state_store_fails_startup() {
-    let Some(mut site) = Site::with_members("no-state", 1) else {
+    let Some(mut site) = NetworkedCluster::with_members("no-state", 1) else {
         return;
     };
 

@@ -23,7 +23,7 @@ pub(super) const CLIENT: usize = 4;
 pub(super) const APP: &str = "app";
 
 /// The hosts of a test. Each has a member, which may never be started.
-pub(super) struct Site {
+pub(super) struct NetworkedCluster {
     /// Declared first, so that the members are killed before their network is removed.
     pub(super) cluster: Cluster,
     pub(super) network: Network,
@@ -49,7 +49,7 @@ fn with_clock_and_names(mut host: Host, number: usize, dir: &Path) -> Host {
     host
 }
 
-impl Site {
+impl NetworkedCluster {
     /// Returns `None`, after reporting a skip, if this host lacks a tool or a privilege.
     pub(super) fn new(name: &str) -> Option<Self> {
         program_or_skip("faketime").and(program_or_skip("curl"))?;

@@ -29,7 +29,7 @@ use ledger::{Finding, Invariant};
 use rules::Seconds;
 use said::now;
 use scenarios::{SCENARIOS, Scenario};
-use site::Site;
+use site::ScenarioCluster;
 
 /// Delay between the first starts of two sites, because a start takes much CPU time.
 const START_SPACING: Seconds = 1.5;
@@ -148,7 +148,7 @@ fn run_scenario(scenario: Scenario, seed: u64, binary: &Path, parent: &Path) -> 
     let dir = parent.join(format!("{}-{seed}", scenario.name));
     let started = now();
 
-    let mut site = Site::new(Hosts::new(&dir, binary), Rng::with_seed(seed));
+    let mut site = ScenarioCluster::new(Hosts::new(&dir, binary), Rng::with_seed(seed));
     let outcome = panic::catch_unwind(AssertUnwindSafe(|| {
         (scenario.perform)(&mut site)?;
         site.settle()

@@ -31,7 +31,7 @@ const POLL_INTERVAL: Seconds = 0.5;
 /// The result of a step. An error means that the scenario cannot continue.
 pub(super) type Step<T = ()> = Result<T, String>;
 
-pub(super) struct Site {
+pub(super) struct ScenarioCluster {
     pub(super) hosts: Hosts,
     pub(super) ledger: SharedLedger,
     /// Additional lines of the configuration file.
@@ -46,7 +46,7 @@ pub(super) struct Site {
 }
 
 /// Files.
-impl Site {
+impl ScenarioCluster {
     /// Creates a site without hosts.
     pub(super) fn new(hosts: Hosts, mut random: Rng) -> Self {
         fs::create_dir_all(&hosts.dir).expect("failed to create a directory");
@@ -216,7 +216,7 @@ url = "{receiver}{ALERTS_PATH}"
 }
 
 /// Processes.
-impl Site {
+impl ScenarioCluster {
     /// Boots `count` hosts, and waits until all of them vote.
     pub(super) fn form(&mut self, count: usize) -> Step {
         self.configure(count);
@@ -329,7 +329,7 @@ impl Site {
 }
 
 /// Waiting.
-impl Site {
+impl ScenarioCluster {
     /// Sleeps. Fails if a server has exited, because no scenario gives it a reason to.
     pub(super) fn pause(&mut self, seconds: Seconds) -> Step {
         thread::sleep(Duration::from_secs_f64(seconds));
@@ -410,7 +410,7 @@ impl Site {
 
 /// The ledger. A condition begins before its fault is injected and ends before its repair, so that no statement about it
 /// is early or late merely because a command takes time.
-impl Site {
+impl ScenarioCluster {
     pub(super) fn begin(&self, condition: Condition) {
         self.ledger.with(|ledger| ledger.begin(condition, now()));
     }
@@ -565,7 +565,7 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for ScenarioCluster {
     fn drop(&mut self) {
         self.observers.stop();
         for child in self.servers.values_mut() {

@@ -11,7 +11,7 @@ use kvorum_tests::http;
 use kvorum_tests::until::within;
 use serde_json::{Map, Value, json};
 
-use super::site::Site;
+use super::site::MeasuredMember;
 use super::stores::{FOLDER, Store};
 
 const PASSWORD: &str = "vier gelbe Kaehne";
@@ -42,7 +42,7 @@ struct Request {
 }
 
 struct Walk {
-    site: Site,
+    site: MeasuredMember,
     /// The OpenAPI document.
     document: Value,
     console_address: String,
@@ -51,7 +51,7 @@ struct Walk {
 
 impl Walk {
     async fn start(store: Store) -> Self {
-        let site = Site::start(store).await;
+        let site = MeasuredMember::start(store).await;
         let member = &site.member;
         member.run_ok(&["user", "add", "viewer", "--new-user-password", PASSWORD]);
         member.run_ok(&["role", "add", "viewer"]);

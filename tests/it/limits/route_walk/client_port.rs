@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use super::site::Site;
+use super::site::MeasuredMember;
 use super::stores::{FOLDER, Filled, Store};
 
 /// All callers wait for each other's requests.
@@ -85,7 +85,7 @@ fn encodings(method: &Method, message: &DynamicMessage) -> Vec<Encoded> {
     [grpc].into_iter().chain(json).collect()
 }
 
-async fn connect(site: &Site, files: &Files) -> SendRequest<Bytes> {
+async fn connect(site: &MeasuredMember, files: &Files) -> SendRequest<Bytes> {
     let address = site.member.address();
     let socket = TcpStream::connect(address).await.expect("it listens");
     let tls = TlsConnector::from(files.load_config(&PresentedCertificates::default()));
@@ -151,7 +151,7 @@ async fn call(
 }
 
 async fn walk(store: Store) {
-    let site = Site::start(store).await;
+    let site = MeasuredMember::start(store).await;
     let senders = [
         connect(&site, &site.root).await,
         connect(&site, &site.application).await,

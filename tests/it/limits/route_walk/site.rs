@@ -26,7 +26,7 @@ const SCRAPE_INTERVAL: Duration = Duration::from_millis(250);
 const METRICS_DELAY: Duration = Duration::from_secs(5);
 
 /// One member with the cluster CA, authentication, and a console that requires a login.
-pub(super) struct Site {
+pub(super) struct MeasuredMember {
     pub(super) member: Member,
     pub(super) root: Files,
     /// May read and write only under `/a/`.
@@ -35,7 +35,7 @@ pub(super) struct Site {
     metrics_address: String,
 }
 
-impl Site {
+impl MeasuredMember {
     pub(super) async fn start(store: Store) -> Self {
         let dir = TestDir::new("route-walk");
         let member = Member::with_ca(&dir, "a").flags([

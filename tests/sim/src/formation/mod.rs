@@ -60,7 +60,7 @@ struct Host {
     slowness: u64,
 }
 
-struct Site {
+struct Simulation {
     rng: SeededRandom,
     list: HostList,
     hosts: Vec<Host>,
@@ -77,12 +77,12 @@ struct Site {
 
 /// Runs one seed. Returns its statistics, the hash of its trace, and the violation.
 pub(crate) fn run(params: SimRequest, print_trace: bool) -> (RunStats, u64, Option<Violation>) {
-    let mut site = Site::new(params.seed, print_trace);
+    let mut site = Simulation::new(params.seed, print_trace);
     let result = site.run_with_faults(params.ops).and_then(|()| site.heal());
     (site.stats, site.trace.hash(), result.err())
 }
 
-impl Site {
+impl Simulation {
     fn new(seed: u64, print_trace: bool) -> Self {
         let mut rng = SeededRandom::new(seed);
         let (size, has_arbiter) = rng.pick(&[(1, false), (3, false), (5, false), (3, true)]);

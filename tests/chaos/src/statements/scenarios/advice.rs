@@ -6,7 +6,7 @@ use crate::model::HostId;
 use crate::statements::ledger::Invariant;
 use crate::statements::rules::Condition;
 use crate::statements::said::{Alert, items, text_of};
-use crate::statements::site::{Site, Step};
+use crate::statements::site::{ScenarioCluster, Step};
 
 /// Remedies that are the body of a request, with its path.
 const REQUESTS: [(&str, &str); 3] = [
@@ -21,7 +21,7 @@ const DIAGNOSTICS: [&str; 6] = ["status", "doctor", "logs", "events", "list", "t
 /// Ends a condition by the advice of a host's warnings, and checks that the warnings end.
 ///
 /// Returns `false` if no warning has a remedy or a command. The caller must then repair the fault.
-pub(super) fn follow(site: &mut Site, host: HostId, condition: Condition) -> bool {
+pub(super) fn follow(site: &mut ScenarioCluster, host: HostId, condition: Condition) -> bool {
     let sample = site.observe(host);
     site.end(condition);
 
@@ -41,7 +41,7 @@ pub(super) fn follow(site: &mut Site, host: HostId, condition: Condition) -> boo
 }
 
 /// Like [`follow`], for a condition that the manual promises a remedy for.
-pub(super) fn require(site: &mut Site, host: HostId, condition: Condition) {
+pub(super) fn require(site: &mut ScenarioCluster, host: HostId, condition: Condition) {
     if !follow(site, host, condition) {
         let detail = format!("no warning has a remedy for {condition:?}");
         site.check(Invariant::Advice, Err(detail));
@@ -49,7 +49,7 @@ pub(super) fn require(site: &mut Site, host: HostId, condition: Condition) {
 }
 
 /// Applies the remedy of a check, or runs the command that it quotes. Returns `None` if it has neither.
-fn apply(site: &Site, host: HostId, check: &Value) -> Option<Step> {
+fn apply(site: &ScenarioCluster, host: HostId, check: &Value) -> Option<Step> {
     let remedy = &check["remedy"];
     for (kind, path) in REQUESTS {
         if remedy[kind].is_object() {

@@ -12,7 +12,7 @@ use crate::model::HostId;
 use crate::statements::ledger::Invariant;
 use crate::statements::rules::{Condition, OUTAGE_MIN};
 use crate::statements::said::{items, name, now, text_of};
-use crate::statements::site::{Site, Step};
+use crate::statements::site::{ScenarioCluster, Step};
 
 const ALL: [HostId; 3] = [1, 2, 3];
 
@@ -20,7 +20,7 @@ fn ensure(is_true: bool, fault: String) -> Step {
     is_true.then_some(()).ok_or(fault)
 }
 
-fn member_ids(site: &mut Site) -> Step<Vec<String>> {
+fn member_ids(site: &mut ScenarioCluster) -> Step<Vec<String>> {
     site.wait(|site| {
         let member_id = |host| {
             let overview = site.hosts.get(host, "/overview")?;
@@ -31,7 +31,7 @@ fn member_ids(site: &mut Site) -> Step<Vec<String>> {
 }
 
 /// Waits until the status of a host has a warning with this text, and returns the whole text.
-fn wait_for_warning(site: &mut Site, host: HostId, part: &str) -> Step<String> {
+fn wait_for_warning(site: &mut ScenarioCluster, host: HostId, part: &str) -> Step<String> {
     site.wait(|site| {
         let sample = site.observe(host);
         let mut texts = sample.alerts().into_iter().map(|alert| alert.text);
@@ -42,7 +42,7 @@ fn wait_for_warning(site: &mut Site, host: HostId, part: &str) -> Step<String> {
 }
 
 /// All hosts boot without their volumes and create an empty cluster. The volumes then return one at a time.
-pub(super) fn empty_cluster(site: &mut Site) -> Step {
+pub(super) fn empty_cluster(site: &mut ScenarioCluster) -> Step {
     site.form(3)?;
     site.run(1, "kvorum put /shop/real yes")?;
 
@@ -77,7 +77,7 @@ pub(super) fn empty_cluster(site: &mut Site) -> Step {
 }
 
 /// Returns the command that each host advises once the empty cluster has displaced its data, and stops the hosts.
-fn return_volumes(site: &mut Site) -> Step<Vec<String>> {
+fn return_volumes(site: &mut ScenarioCluster) -> Step<Vec<String>> {
     site.form(3)?;
     for host in ALL {
         site.kill(&[host]);
@@ -107,7 +107,7 @@ fn return_volumes(site: &mut Site) -> Step<Vec<String>> {
 }
 
 /// After a power failure, the names of the hosts lead to another site with the same secret for a while.
-pub(super) fn wrong_dns(site: &mut Site) -> Step {
+pub(super) fn wrong_dns(site: &mut ScenarioCluster) -> Step {
     let mut neighbor = site.neighbor();
     neighbor.resolve_names_to(&neighbor.hosts);
     neighbor.form(3)?;
@@ -144,7 +144,7 @@ pub(super) fn wrong_dns(site: &mut Site) -> Step {
 
 /// A host must rejoin twice, each time with less free space than the data needs. Its old files may be deleted the first
 /// time. The second time, their origin is unknown.
-pub(super) fn no_space_to_rejoin(site: &mut Site) -> Step {
+pub(super) fn no_space_to_rejoin(site: &mut ScenarioCluster) -> Step {
     const HOST: HostId = 3;
     let replaced = site.hosts.data_dir(HOST).join("replaced");
 
@@ -176,7 +176,7 @@ pub(super) fn no_space_to_rejoin(site: &mut Site) -> Step {
 }
 
 /// Empties a file of a host, and boots it with 40 MiB of free space.
-fn rejoin_on_small_disk(site: &mut Site, host: HostId, file: &str) {
+fn rejoin_on_small_disk(site: &mut ScenarioCluster, host: HostId, file: &str) {
     site.kill(&[host]);
     fs::write(site.hosts.data_dir(host).join(file), "").expect("failed to write a file");
     files::free_disk(&site.hosts.disk(host));
@@ -189,7 +189,7 @@ fn rejoin_on_small_disk(site: &mut Site, host: HostId, file: &str) {
 }
 
 /// A host is swapped while clients use it. They reach the spare before it votes.
-pub(super) fn clients_during_swap(site: &mut Site) -> Step {
+pub(super) fn clients_during_swap(site: &mut ScenarioCluster) -> Step {
     site.form(3)?;
     let host = site.random_host();
     let [other, _] = others(host);
@@ -220,7 +220,12 @@ pub(super) fn clients_during_swap(site: &mut Site) -> Step {
 }
 
 /// Starts one of etcdctl's commands with the application's files on the host `from`.
-fn start_client(site: &Site, from: HostId, endpoints: &[HostId], arguments: &[&str]) -> Process {
+fn start_client(
+    site: &ScenarioCluster,
+    from: HostId,
+    endpoints: &[HostId],
+    arguments: &[&str],
+) -> Process {
     let hosts = &site.hosts;
     let url = |host: &HostId| format!("https://{}", hosts.address(*host, hosts.client_port));
     let urls: Vec<String> = endpoints.iter().map(url).collect();
@@ -235,7 +240,12 @@ fn start_client(site: &Site, from: HostId, endpoints: &[HostId], arguments: &[&s
 }
 
 /// Writes a value through a host until a watcher has printed it.
-fn wait_for_event(site: &mut Site, host: HostId, watcher: &Process, value: &str) -> Step {
+fn wait_for_event(
+    site: &mut ScenarioCluster,
+    host: HostId,
+    watcher: &Process,
+    value: &str,
+) -> Step {
     site.wait(|site| {
         site.hosts
             .shell(host, &format!("kvorum put /shop/b {value}"))?;

@@ -5,7 +5,7 @@
 use super::advice;
 use crate::statements::ledger::Invariant;
 use crate::statements::rules::Condition;
-use crate::statements::site::{Site, Step};
+use crate::statements::site::{ScenarioCluster, Step};
 
 const PLUG_IN: &str = "mount --bind usb backups";
 const UNPLUG: &str = "umount --lazy backups";
@@ -13,7 +13,7 @@ const UNPLUG: &str = "umount --lazy backups";
 const BACK_UP: &str = "kvorum backup now";
 
 /// Boots hosts whose configuration declares backups, and waits for a backup.
-pub(super) fn form_with_backups(site: &mut Site, count: usize) -> Step {
+pub(super) fn form_with_backups(site: &mut ScenarioCluster, count: usize) -> Step {
     for line in [
         "mkdir usb backups && mount -t tmpfs none usb",
         PLUG_IN,
@@ -35,7 +35,7 @@ backup-allowed-paths = "{dir}""#,
 }
 
 /// The share with the backups is lost. After the warning, the leader reboots.
-pub(super) fn share_lost(site: &mut Site) -> Step {
+pub(super) fn share_lost(site: &mut ScenarioCluster) -> Step {
     form_with_backups(site, 3)?;
     site.observe_all();
 
@@ -57,7 +57,7 @@ pub(super) fn share_lost(site: &mut Site) -> Step {
 }
 
 /// The backup disk is not mounted after a reboot, and its empty mount point is writable.
-pub(super) fn disk_missing(site: &mut Site) -> Step {
+pub(super) fn disk_missing(site: &mut ScenarioCluster) -> Step {
     form_with_backups(site, 1)?;
 
     site.kill(&[1]);
@@ -81,7 +81,7 @@ pub(super) fn disk_missing(site: &mut Site) -> Step {
 }
 
 /// The backup disk is swapped for an empty one while the member runs.
-pub(super) fn disk_swapped(site: &mut Site) -> Step {
+pub(super) fn disk_swapped(site: &mut ScenarioCluster) -> Step {
     form_with_backups(site, 1)?;
 
     site.begin(Condition::BackupsFail);
@@ -96,7 +96,7 @@ pub(super) fn disk_swapped(site: &mut Site) -> Step {
 }
 
 /// Checks that `kvorum backup test` passes exactly if a backup succeeds.
-fn check_test_predicts_backup(site: &Site) {
+fn check_test_predicts_backup(site: &ScenarioCluster) {
     let tested = site.hosts.shell(1, "kvorum backup test");
     let saved = site.hosts.shell(1, BACK_UP);
 
@@ -107,7 +107,7 @@ fn check_test_predicts_backup(site: &Site) {
 }
 
 /// The target accepts new files, but denies the deletion of the expired ones.
-pub(super) fn deletes_denied(site: &mut Site) -> Step {
+pub(super) fn deletes_denied(site: &mut ScenarioCluster) -> Step {
     "backup-interval = \"20s\"\nbackup-retention = \"20s\"".clone_into(&mut site.settings);
     form_with_backups(site, 1)?;
     site.pause(20.0)?;

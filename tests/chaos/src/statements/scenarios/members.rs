@@ -13,7 +13,7 @@ use crate::statements::rules::{
     CHANGE_TIME_TOLERANCE, Condition, MARGIN, NOTIFY_EVENT, OUTAGE_MIN, Seconds,
 };
 use crate::statements::said::{Notification, items, name, now};
-use crate::statements::site::{Site, Step};
+use crate::statements::site::{ScenarioCluster, Step};
 
 /// A well-formed bootstrap secret that no site uses. A member rejects a repetitive one at startup.
 const WRONG_SECRET: &str = "c679992de2e22f973346b1d8ba781413e07bab364c3fdf468a8eb46fcd47694d";
@@ -25,7 +25,7 @@ pub(super) fn others(host: HostId) -> [HostId; 2] {
 
 /// Checks that the webhook receives a matching notification of an event.
 pub(super) fn expect_notification(
-    site: &mut Site,
+    site: &mut ScenarioCluster,
     event: &str,
     since: Seconds,
     is_match: impl Fn(&Notification) -> bool,
@@ -44,7 +44,7 @@ pub(super) fn expect_notification(
 }
 
 /// Three hosts lose their power.
-pub(super) fn blackout(site: &mut Site) -> Step {
+pub(super) fn blackout(site: &mut ScenarioCluster) -> Step {
     site.form(3)?;
     let seconds = OUTAGE_MIN + 10.0 + f64::from(site.random_below(25));
     cut_power(site, &[1, 2, 3], seconds)?;
@@ -54,12 +54,12 @@ pub(super) fn blackout(site: &mut Site) -> Step {
 }
 
 /// The only host loses its power, for the shortest time that must be listed.
-pub(super) fn blackout_single(site: &mut Site) -> Step {
+pub(super) fn blackout_single(site: &mut ScenarioCluster) -> Step {
     site.form(1)?;
     cut_power(site, &[1], OUTAGE_MIN + 1.0)
 }
 
-fn cut_power(site: &mut Site, hosts: &[HostId], seconds: Seconds) -> Step {
+fn cut_power(site: &mut ScenarioCluster, hosts: &[HostId], seconds: Seconds) -> Step {
     let since = now();
     site.begin(Condition::Blackout);
     site.kill(hosts);
@@ -76,7 +76,7 @@ fn cut_power(site: &mut Site, hosts: &[HostId], seconds: Seconds) -> Step {
 }
 
 /// Two of three hosts lose their power.
-pub(super) fn lost_quorum(site: &mut Site) -> Step {
+pub(super) fn lost_quorum(site: &mut ScenarioCluster) -> Step {
     site.form(3)?;
     let lost = others(site.random_host());
 
@@ -92,7 +92,7 @@ pub(super) fn lost_quorum(site: &mut Site) -> Step {
 }
 
 /// A host hangs with its connections open.
-pub(super) fn hung_host(site: &mut Site) -> Step {
+pub(super) fn hung_host(site: &mut ScenarioCluster) -> Step {
     site.form(3)?;
     let host = site.random_host();
 
@@ -103,7 +103,7 @@ pub(super) fn hung_host(site: &mut Site) -> Step {
 }
 
 /// A host fails three times, and is then swapped. The spare becomes the leader, and must continue the backups.
-pub(super) fn swapped_host(site: &mut Site) -> Step {
+pub(super) fn swapped_host(site: &mut ScenarioCluster) -> Step {
     form_with_backups(site, 3)?;
     let host = site.random_host();
 
@@ -130,7 +130,7 @@ pub(super) fn swapped_host(site: &mut Site) -> Step {
 }
 
 /// The disk of a spare is too small for the snapshot, so it never becomes a voter.
-pub(super) fn stuck_join(site: &mut Site) -> Step {
+pub(super) fn stuck_join(site: &mut ScenarioCluster) -> Step {
     site.form(3)?;
     put_large_values(site, 4, 1_000_000)?;
     let host = site.random_host();
@@ -157,7 +157,7 @@ pub(super) fn stuck_join(site: &mut Site) -> Step {
 }
 
 /// A host is added to the list, but no one turns it on.
-pub(super) fn missing_host(site: &mut Site) -> Step {
+pub(super) fn missing_host(site: &mut ScenarioCluster) -> Step {
     site.form(1)?;
 
     site.begin(Condition::NotVoting(2));
@@ -170,7 +170,7 @@ pub(super) fn missing_host(site: &mut Site) -> Step {
 }
 
 /// A host with unusable files has an outdated secret, while both other hosts serve.
-pub(super) fn wrong_secret(site: &mut Site) -> Step {
+pub(super) fn wrong_secret(site: &mut ScenarioCluster) -> Step {
     site.form(3)?;
     let host = site.random_host();
 
@@ -211,7 +211,7 @@ pub(super) fn wrong_secret(site: &mut Site) -> Step {
 }
 
 /// A box from another site, with that site's files and secret, boots in the place of a host.
-pub(super) fn foreign_spare(site: &mut Site) -> Step {
+pub(super) fn foreign_spare(site: &mut ScenarioCluster) -> Step {
     let mut twin = site.twin();
     twin.form(3)?;
     let foreign = twin.hosts.clone();
@@ -249,7 +249,7 @@ pub(super) fn foreign_spare(site: &mut Site) -> Step {
 }
 
 /// The leader's clock is 50 s behind. A change must still be dated by the clocks of the majority.
-pub(super) fn leader_clock(site: &mut Site) -> Step {
+pub(super) fn leader_clock(site: &mut ScenarioCluster) -> Step {
     const HOST: HostId = 3;
 
     site.begin(Condition::ClockBehind(HOST));
@@ -289,7 +289,7 @@ pub(super) fn leader_clock(site: &mut Site) -> Step {
     Ok(())
 }
 
-fn transfer_leadership(site: &mut Site, host: HostId) -> Step {
+fn transfer_leadership(site: &mut ScenarioCluster, host: HostId) -> Step {
     site.wait(|site| {
         let overview = site.hosts.get(host, "/overview")?;
         if overview["raft"]["is_leader"] == true {

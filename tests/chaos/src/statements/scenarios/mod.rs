@@ -15,20 +15,20 @@ use super::rules::Condition::{
     NotVoting, QuotaNearlyFull, SlowDisk, WatcherFrozen,
 };
 use super::rules::Seconds;
-use super::site::{Site, Step};
+use super::site::{ScenarioCluster, Step};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scenario {
     pub(super) name: &'static str,
     /// Expected duration, for the schedule.
     pub(super) seconds: Seconds,
-    pub(super) perform: fn(&mut Site) -> Step,
+    pub(super) perform: fn(&mut ScenarioCluster) -> Step,
 }
 
 const fn scenario(
     name: &'static str,
     seconds: Seconds,
-    perform: fn(&mut Site) -> Step,
+    perform: fn(&mut ScenarioCluster) -> Step,
 ) -> Scenario {
     Scenario {
         name,

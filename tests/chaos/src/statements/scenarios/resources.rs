@@ -14,17 +14,17 @@ use crate::model::HostId;
 use crate::statements::ledger::Invariant;
 use crate::statements::rules::{Condition, PING_INTERVAL, Seconds};
 use crate::statements::said::{items, series};
-use crate::statements::site::{Site, Step};
+use crate::statements::site::{ScenarioCluster, Step};
 
 /// Writes values of this size to one key of the application.
-pub(super) fn put_large_values(site: &mut Site, count: usize, bytes: usize) -> Step {
+pub(super) fn put_large_values(site: &mut ScenarioCluster, count: usize, bytes: usize) -> Step {
     fs::write(site.hosts.dir.join("value"), incompressible(1, bytes))
         .expect("failed to write a file");
     (0..count).try_for_each(|_| site.run(1, "kvorum put /shop/large < value"))
 }
 
 /// Starts a client that watches the keys of the application, and waits until it receives events.
-pub(super) fn start_watcher(site: &mut Site, host: HostId) -> Step<Process> {
+pub(super) fn start_watcher(site: &mut ScenarioCluster, host: HostId) -> Step<Process> {
     let mut command = site.hosts.command(host, &site.hosts.binary);
     command.arg("ctl").args(site.hosts.application_flags(host));
     command.args(["watch", "--prefix", "/shop/"]);
@@ -40,7 +40,7 @@ pub(super) fn start_watcher(site: &mut Site, host: HostId) -> Step<Process> {
 }
 
 /// Delays one in `every` writes to the log of the first host, until the result is dropped.
-fn delay_log_writes(site: &Site, delay: Seconds, every: u32) -> Process {
+fn delay_log_writes(site: &ScenarioCluster, delay: Seconds, every: u32) -> Process {
     let mut strace = Command::new("strace");
     strace.args(["-f", "-qq", "-o/dev/null", "-etrace=pwrite64"]);
     strace.arg(format!(
@@ -61,7 +61,7 @@ fn delay_log_writes(site: &Site, delay: Seconds, every: u32) -> Process {
 }
 
 /// Another program fills the disk.
-pub(super) fn disk_full(site: &mut Site) -> Step {
+pub(super) fn disk_full(site: &mut ScenarioCluster) -> Step {
     let disk = site.hosts.disk(1);
     files::mount_disk(&disk);
     site.form(1)?;
@@ -78,7 +78,7 @@ pub(super) fn disk_full(site: &mut Site) -> Step {
 }
 
 /// Every write to the log takes 650 ms.
-pub(super) fn slow_disk(site: &mut Site) -> Step {
+pub(super) fn slow_disk(site: &mut ScenarioCluster) -> Step {
     site.form(1)?;
 
     site.begin(Condition::SlowDisk(1));
@@ -91,7 +91,7 @@ pub(super) fn slow_disk(site: &mut Site) -> Step {
 }
 
 /// Every sixth write to the log takes 800 ms. Each p99 must be within one bucket of that.
-pub(super) fn slow_writes(site: &mut Site) -> Step {
+pub(super) fn slow_writes(site: &mut ScenarioCluster) -> Step {
     const DELAY: Seconds = 0.8;
 
     site.form(1)?;
@@ -128,7 +128,7 @@ pub(super) fn slow_writes(site: &mut Site) -> Step {
 }
 
 /// Returns the p99 of the first host by each source that a dashboard can use; `None` where it is missing.
-fn reported_p99s(site: &Site) -> Vec<(String, Option<Seconds>)> {
+fn reported_p99s(site: &ScenarioCluster) -> Vec<(String, Option<Seconds>)> {
     let metrics = site.hosts.monitor(1, "/metrics").unwrap_or_default();
     let metric = "etcd_disk_wal_fsync_duration_seconds_bucket";
     let buckets: Vec<(Seconds, f64)> = series(&metrics, metric, "le")
@@ -183,7 +183,7 @@ fn p99_of(buckets: &[(Seconds, f64)]) -> Option<Seconds> {
 }
 
 /// Old revisions take nine tenths of the quota.
-pub(super) fn quota(site: &mut Site) -> Step {
+pub(super) fn quota(site: &mut ScenarioCluster) -> Step {
     site.form(1)?;
     site.run(
         1,
@@ -198,7 +198,7 @@ pub(super) fn quota(site: &mut Site) -> Step {
 }
 
 /// A watching client freezes, and more events follow than the buffers of its connection hold.
-pub(super) fn frozen_watcher(site: &mut Site) -> Step {
+pub(super) fn frozen_watcher(site: &mut ScenarioCluster) -> Step {
     site.form(1)?;
     let watcher = start_watcher(site, 1)?;
 
@@ -211,7 +211,7 @@ pub(super) fn frozen_watcher(site: &mut Site) -> Step {
 }
 
 /// After a restart, a file is in the place of the declared application's directory.
-pub(super) fn application_files(site: &mut Site) -> Step {
+pub(super) fn application_files(site: &mut ScenarioCluster) -> Step {
     site.form(1)?;
     let directory = site.hosts.path(1, "shop");
 

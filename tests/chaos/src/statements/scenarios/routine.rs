@@ -6,10 +6,10 @@ use super::backups::form_with_backups;
 use super::resources::{put_large_values, start_watcher};
 use crate::statements::ledger::Invariant;
 use crate::statements::said::{items, name, now, text_of};
-use crate::statements::site::{Site, Step};
+use crate::statements::site::{ScenarioCluster, Step};
 
 /// Three hosts boot for the first time.
-pub(super) fn start(site: &mut Site) -> Step {
+pub(super) fn start(site: &mut ScenarioCluster) -> Step {
     site.form(3)?;
     site.pause(15.0)?;
 
@@ -23,7 +23,7 @@ pub(super) fn start(site: &mut Site) -> Step {
 }
 
 /// A site grows from one host to three.
-pub(super) fn join(site: &mut Site) -> Step {
+pub(super) fn join(site: &mut ScenarioCluster) -> Step {
     site.form(1)?;
     site.pause(10.0)?;
 
@@ -37,7 +37,7 @@ pub(super) fn join(site: &mut Site) -> Step {
     Ok(())
 }
 
-pub(super) fn rolling_restart(site: &mut Site) -> Step {
+pub(super) fn rolling_restart(site: &mut ScenarioCluster) -> Step {
     form_with_backups(site, 3)?;
 
     let first = site.random_host();
@@ -52,7 +52,7 @@ pub(super) fn rolling_restart(site: &mut Site) -> Step {
 }
 
 /// The root CA is rotated.
-pub(super) fn rotation(site: &mut Site) -> Step {
+pub(super) fn rotation(site: &mut ScenarioCluster) -> Step {
     site.form(3)?;
 
     let host = site.random_host();
@@ -62,7 +62,7 @@ pub(super) fn rotation(site: &mut Site) -> Step {
 }
 
 /// A load balancer and an application probe a quiet site, which gets hardly any other request.
-pub(super) fn probes(site: &mut Site) -> Step {
+pub(super) fn probes(site: &mut ScenarioCluster) -> Step {
     site.form(1)?;
     let flags = site.hosts.application_flags(1).join(" ");
 
@@ -83,7 +83,7 @@ pub(super) fn probes(site: &mut Site) -> Step {
 }
 
 /// A client writes without a break, a watcher keeps up with it, and the changes are backed up.
-pub(super) fn load(site: &mut Site) -> Step {
+pub(super) fn load(site: &mut ScenarioCluster) -> Step {
     form_with_backups(site, 3)?;
     let host = site.random_host();
     let _watcher = start_watcher(site, host)?;
@@ -98,7 +98,7 @@ pub(super) fn load(site: &mut Site) -> Step {
 }
 
 /// Two sites are built from the same file, each with its own secret. Their notifications must tell them apart.
-pub(super) fn twin_sites(site: &mut Site) -> Step {
+pub(super) fn twin_sites(site: &mut ScenarioCluster) -> Step {
     let first = notified_name(&mut site.twin())?;
     let second = notified_name(site)?;
 
@@ -110,7 +110,7 @@ pub(super) fn twin_sites(site: &mut Site) -> Step {
 }
 
 /// Boots a site, and returns the cluster name in its test notification.
-fn notified_name(site: &mut Site) -> Step<String> {
+fn notified_name(site: &mut ScenarioCluster) -> Step<String> {
     site.form(1)?;
     site.run(1, "kvorum notify test ops")?;
 
