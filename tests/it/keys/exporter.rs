@@ -222,6 +222,24 @@ fn only_changed_files_are_written_and_only_for_their_owner() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
+fn replaced_version_is_deleted_without_another_change() {
+    let dir = TestDir::new("exporter-retention");
+    let member = Member::plain(&dir).started();
+    member.run_ok(&["put", "/f/a", "1"]);
+    member.run_ok(&["put", "/f/secret", "hush"]);
+
+    // The systemd unit passes empty commands if none are set.
+    let _exporter = follow(&member, &["--check=", "--exec="]);
+    wait_for("a=1 secret=hush", || exported(&dir));
+    member.run_ok(&["del", "/f/secret"]);
+    wait_for("a=1", || exported(&dir));
+
+    let kept = || files(&dir.path().join(".out.kvorum")).map(|files| files.len());
+    wait_for("Ok(0)", || format!("{:?}", kept()));
+}
+
+#[test]
 fn foreign_directory_is_never_replaced() {
     let dir = TestDir::new("exporter-foreign");
     let member = Member::plain(&dir).started();

@@ -32,7 +32,7 @@ use rustix::process::{getegid, geteuid};
 /// Empty file in each version. Its name is hidden, so no key can have it.
 const MARKER: &str = ".kvorum-export";
 const EXEC_DUE: &str = "exec-due";
-/// Minimum time for which a replaced version stays, for the readers that have it open.
+/// Time for which a replaced version stays, for the readers that have it open.
 const RETENTION: Duration = Duration::from_secs(10);
 /// Number of concurrent syncs. Each waits for the disk, which serves several with one flush.
 const SYNC_THREADS: usize = 16;
@@ -271,6 +271,12 @@ impl Folder {
         // From here on, the temporary name is that of the earlier version.
         self.replaced.push_back((Instant::now(), version));
         Ok(parent.sync_all()?)
+    }
+
+    /// Returns the time at which the oldest of the earlier versions is to be deleted.
+    pub(super) fn next_deletion(&self) -> Option<Instant> {
+        let (replaced, _) = self.replaced.front()?;
+        Some(*replaced + RETENTION)
     }
 
     /// Deletes the earlier versions that have been retained for long enough.

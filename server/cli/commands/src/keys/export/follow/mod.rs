@@ -150,9 +150,11 @@ impl Exporter<'_> {
         let mut revision = None;
 
         loop {
+            let delete_at = folder.next_deletion().map(Instant::from_std);
             tokio::select! {
                 // In this order, constant changes cannot keep the other steps from running.
                 biased;
+                () = reach(delete_at) => folder.delete_old_versions(),
                 () = reach(self.exec_at) => self.run_exec(&folder).await?,
                 () = reach(self.switch_at), if revision.is_some() => {
                     self.switch(&mut draft, &mut folder, revision.unwrap_or_default()).await?;
@@ -249,9 +251,7 @@ impl Exporter<'_> {
         self.write.reset();
         self.exec.reset();
         draft.commit(folder)?;
-        self.run_exec(folder).await?;
-        folder.delete_old_versions();
-        Ok(())
+        self.run_exec(folder).await
     }
 
     /// Runs the command of `--exec`, if it is due.
