@@ -11,6 +11,7 @@ use kvorum_tests::process::TestDir;
 use kvorum_tests::skip::program_or_skip;
 
 use super::doubts::{names, run};
+use super::files::write;
 use crate::support::encodings::as_saved_on_windows;
 
 #[test]
@@ -64,6 +65,34 @@ fn follows_only_links_that_stay_in_the_directory() {
             );
         }
         fs::remove_file(volume.join("planted")).expect("removes");
+    }
+}
+
+#[test]
+fn link_does_not_unmask_a_file() {
+    let dir = TestDir::new("import-masked-links");
+    let member = Member::plain(&dir).started();
+    member.run_ok(&["config", "set", r#"masked-prefixes=["/f/private/"]"#]);
+    let link = |target: &str, name: &str| symlink(target, dir.path().join(name)).expect("links");
+    write(&dir, "in/private/password", "hunter2");
+    write(&dir, "in/available/site", "on");
+    link("password", "in/private/alias");
+    link("available", "in/enabled");
+
+    run(&member, "keys import in --prefix /f/").expect("imports");
+    assert_eq!(
+        names(&member),
+        "/f/available/site /f/enabled/site /f/private/alias /f/private/password"
+    );
+
+    for target in ["private/password", "private/alias", "private"] {
+        link(target, "in/planted");
+        let error = run(&member, "keys import in --prefix /f/ --dry-run").expect_err(target);
+        assert!(
+            error.contains("which is masked") && !error.contains("hunter2"),
+            "{error}"
+        );
+        fs::remove_file(dir.path().join("in/planted")).expect("removes");
     }
 }
 

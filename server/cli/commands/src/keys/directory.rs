@@ -63,12 +63,20 @@ fn target_within(root: &Path, link: &Path) -> Option<PathBuf> {
         .then(|| relative.to_owned())
 }
 
+/// A key that gets its value through a link, and the key of the file that has this value.
+pub(super) struct Link {
+    pub(super) key: Vec<u8>,
+    pub(super) target: Vec<u8>,
+}
+
 /// Returns the files below `dir` as the keys of the folder `prefix`. Names the hidden entries, which it omits.
-pub(super) fn read(dir: &Path, prefix: &[u8]) -> Result<Vec<FileLine>> {
+pub(super) fn read(dir: &Path, prefix: &[u8]) -> Result<(Vec<FileLine>, Vec<Link>)> {
     let root = dir.canonicalize().with_context(|| failed(dir))?;
     let mut walk = Walk {
         root: &root,
+        prefix,
         files: Vec::new(),
+        links: Vec::new(),
     };
     walk.add_directory(dir, prefix, false)?;
 
@@ -77,12 +85,14 @@ pub(super) fn read(dir: &Path, prefix: &[u8]) -> Result<Vec<FileLine>> {
         dir.canonicalize().is_ok_and(|current| current == root),
         changed(dir)
     );
-    Ok(walk.files)
+    Ok((walk.files, walk.links))
 }
 
 struct Walk<'a> {
     root: &'a Path,
+    prefix: &'a [u8],
     files: Vec<FileLine>,
+    links: Vec<Link>,
 }
 
 impl Walk<'_> {
@@ -131,11 +141,26 @@ impl Walk<'_> {
             kind.is_file(),
             "{name} is a special file; replace it with a regular file"
         );
+        if is_link || is_linked {
+            self.add_link(path, &key)?;
+        }
         self.files.push(FileLine {
             key,
             value: read_file(path).with_context(|| failed(path))?,
             lease: 0,
         });
+        Ok(())
+    }
+
+    fn add_link(&mut self, path: &Path, key: &[u8]) -> Result<()> {
+        let target = target_within(self.root, path).with_context(|| changed(path))?;
+        let visible: PathBuf = target.iter().filter(|name| !is_volume_data(name)).collect();
+        let target = [self.prefix, visible.as_os_str().as_bytes()].concat();
+
+        if target != key {
+            let key = key.to_vec();
+            self.links.push(Link { key, target });
+        }
         Ok(())
     }
 }

@@ -1,5 +1,6 @@
 //! `kvorum keys import`.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal as _};
 use std::os::unix::ffi::OsStrExt as _;
@@ -9,11 +10,14 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use clap::Args;
 use kvorum_admin_api::changes::common_folder;
+use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::queries::{BulkChangeQuery, ImportQuery};
 use kvorum_admin_api::{BulkChange, BulkChangeState, base64, endpoints, format};
 use kvorum_daemon::exit::ProcessExit;
 use kvorum_key_files::Import;
+use kvorum_key_files::line::FileLine;
 
+use super::directory::Link;
 use super::plan::{
     PlanArgs, check_ended, check_skipped, show_progress, undo_advice, warn_of_omissions,
 };
@@ -22,6 +26,9 @@ use crate::backup::POLL_INTERVAL;
 use crate::client::{AdminClient, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
 use crate::output::progress::Progress;
+
+/// Number of links whose keys one preview is sure to list.
+const LINKS_PER_PREVIEW: usize = 25;
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
@@ -47,7 +54,7 @@ pub(crate) struct ImportArgs {
 
 impl ImportArgs {
     pub(crate) fn run(self) -> Result<ProcessExit> {
-        let mut import = self
+        let (mut import, links) = self
             .read()
             .with_context(|| format!("nothing was imported from {}", self.file.display()))?;
         let file = Bytes::from(std::mem::take(&mut import.upload));
@@ -62,6 +69,8 @@ impl ImportArgs {
             except64: ImportQuery::list(&self.plan.excluded()),
             ..ImportQuery::default()
         };
+
+        check_links_stay_masked(&client, &query, &links).context("nothing was imported")?;
 
         // The comparison also finds invalid lines before anything is written.
         let progress = Progress::of("comparing the file with the current keys");
@@ -135,7 +144,7 @@ impl ImportArgs {
         self.file.as_os_str() != "-" && self.file.is_dir()
     }
 
-    fn read(&self) -> Result<Import> {
+    fn read(&self) -> Result<(Import, Vec<Link>)> {
         if self.is_directory() {
             let prefix = self.prefix.as_deref().unwrap_or_default().as_bytes();
             ensure!(
@@ -143,16 +152,55 @@ impl ImportArgs {
                 "a directory needs a folder with its final slash, such as --prefix /shop/"
             );
             directory::reject_links(&self.file)?;
-            let files = directory::read(&self.file, prefix)?;
+            let (files, links) = directory::read(&self.file, prefix)?;
             ensure!(
                 !self.prune || !files.is_empty(),
                 "it has no files, so --prune would delete all keys of the folder"
             );
-            return Ok(Import::new(files));
+            return Ok((Import::new(files), links));
         }
 
-        import_file::read(&self.file)
+        Ok((import_file::read(&self.file)?, Vec::new()))
     }
+}
+
+/// Fails if a link gives the file of a masked key a name under which a preview would print it.
+///
+/// Only the member knows which keys are masked, and tells it in a preview, for which any value will do.
+fn check_links_stay_masked(
+    client: &AdminClient,
+    query: &ImportQuery,
+    links: &[Link],
+) -> Result<()> {
+    let query = ImportQuery {
+        prefix64: query.prefix64.clone(),
+        ..ImportQuery::default()
+    };
+
+    for links in links.chunks(LINKS_PER_PREVIEW) {
+        let keys = BTreeSet::from_iter(links.iter().flat_map(|link| [&link.key, &link.target]));
+        let lines = keys.into_iter().map(|key| FileLine {
+            key: key.clone(),
+            value: b"placeholder for a linked file".to_vec(),
+            lease: 0,
+        });
+        let file = Bytes::from(Import::new(lines.collect()).upload);
+        let plan = send(client, &query, &file)?.plan;
+
+        let is_listed = |key: &[u8], is_masked: bool| {
+            let mut listed = plan.iter().flat_map(|plan| &plan.keys);
+            listed.any(|row| row.diff.is_masked == is_masked && row.diff.key.bytes() == key)
+        };
+        for Link { key, target } in links {
+            ensure!(
+                is_listed(target, false) || is_listed(key, true),
+                "{} is a link to {}, which is masked or leased; replace the link with a regular file",
+                escaped(key),
+                escaped(target)
+            );
+        }
+    }
+    Ok(())
 }
 
 fn summary(outcome: &str, change: &BulkChange) -> String {
