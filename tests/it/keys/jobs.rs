@@ -72,6 +72,19 @@ fn printed_rollback_has_the_user_but_no_password() {
 }
 
 #[test]
+fn printed_commands_that_turn_on_authentication_name_their_cluster() {
+    let dir = TestDir::new("keys-printed-auth");
+    let member = Member::plain(&dir).started();
+    let mut add = member.cli(&["app", "add", "shop", "--prefix=/f/", "--password"]);
+    let added = output(add.current_dir(dir.path()));
+
+    let warnings = String::from_utf8_lossy(&added.stderr);
+    for command in ["root --no-password", "grant-role root root", "auth enable"] {
+        assert!(warnings.contains(&format!("{command} --")), "{warnings}");
+    }
+}
+
+#[test]
 fn exit_code_tells_drift_from_none_and_from_an_error_also_for_masked_keys() {
     let dir = TestDir::new("keys-drift");
     let member = Member::plain(&dir).started();

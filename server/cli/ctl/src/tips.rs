@@ -12,7 +12,7 @@ const TIPS: &[(&str, &str, &str)] = &[
     (". keys", "cat read get", "to read a key, run `kvorum get KEY`"),
     (". keys", "rm remove delete del", "to delete a key, run `kvorum del KEY`"),
     (".", "ls list", "to list a folder, run `kvorum keys list FOLDER`"),
-    (". keys", "rollback roll-back revert undo", "to roll back a change, run `kvorum keys changes FOLDER`, which prints the command"),
+    (". keys", "rollback roll-back revert undo", "to roll back a change, find its revisions with `kvorum keys changes FOLDER`, and pass them to `kvorum keys rollback --undo`"),
     (". keys", "import deploy apply", "to deploy files, run `kvorum keys import DIR --prefix FOLDER`"),
     (".", "export history changes copy rename", "this is a subcommand of `kvorum keys`"),
     (".", "health info", "to check the cluster, run `kvorum status`"),

@@ -45,6 +45,7 @@ pub(super) fn add(args: &AddArgs, client: &AdminClient) -> Result<String> {
         ttl_s: None,
     };
     save(
+        client,
         &client.call(endpoints::CreateApplication, &request)?,
         &output,
     )
@@ -53,16 +54,17 @@ pub(super) fn add(args: &AddArgs, client: &AdminClient) -> Result<String> {
 /// Completes a repeated command, and says what is still missing.
 fn confirm_existing(name: &str, client: &AdminClient) -> Result<String> {
     let response = client.get(endpoints::ListApplications)?;
-    warn(response.auth_warning.iter());
-    warn(response.password_requirements.iter());
+    warn(client, response.auth_warning.iter());
+    warn(client, response.password_requirements.iter());
     Ok(format!(
         "application {name} exists as requested; nothing changed\n"
     ))
 }
 
-fn warn<'a>(warnings: impl Iterator<Item = &'a String>) {
+fn warn<'a>(client: &AdminClient, warnings: impl Iterator<Item = &'a String>) {
     for warning in warnings {
-        eprintln!("warning: {}", escape_for_terminal(warning));
+        let warning = client.flags.add_to_advice(&escape_for_terminal(warning));
+        eprintln!("warning: {warning}");
     }
 }
 
@@ -74,15 +76,20 @@ pub(super) fn renew(client: &AdminClient, name: &str, dir: PathBuf) -> Result<St
         ttl_s: None,
     };
     save(
+        client,
         &client.call(endpoints::ReissueCredentials, &request)?,
         &output,
     )
 }
 
-fn save(credentials: &ApplicationCredentials, output: &OutputDir) -> Result<String> {
+fn save(
+    client: &AdminClient,
+    credentials: &ApplicationCredentials,
+    output: &OutputDir,
+) -> Result<String> {
     output.write(credentials)?;
 
-    warn(credentials.warnings.iter());
+    warn(client, credentials.warnings.iter());
     Ok(format_usage(credentials, output))
 }
 

@@ -11,10 +11,12 @@ use kvorum_types::shell_quote;
 
 use crate::output::escape::shell_key;
 
-/// The commands that advice names, and that change a cluster through the admin API.
-const CHANGING_COMMANDS: [&str; 15] = [
+/// The commands that advice names, and that change a cluster.
+const CHANGING_COMMANDS: [&str; 20] = [
     "app update",
+    "auth enable",
     "backup now",
+    "backup setup",
     "ca rotate",
     "cert revoke",
     "cert unrevoke",
@@ -24,10 +26,13 @@ const CHANGING_COMMANDS: [&str; 15] = [
     "keys rollback",
     "member add",
     "member admit",
+    "member promote",
     "member remove",
     "member replace",
     "notify test",
-    "upgrade finalize",
+    "upgrade",
+    "user add",
+    "user grant-role",
 ];
 
 /// Connection flags as shell words. The default has none.
@@ -93,7 +98,12 @@ impl ConnectionFlags {
         for part in parts {
             let is_changing = CHANGING_COMMANDS.iter().any(|name| part.starts_with(name));
             result += &match part.split_once('`').filter(|_| is_changing) {
-                Some((arguments, rest)) => format!("`{}`{rest}", self.command(arguments)),
+                Some((chain, rest)) => {
+                    let commands = chain
+                        .split(" && kvorum ")
+                        .map(|arguments| self.command(arguments));
+                    format!("`{}`{rest}", Vec::from_iter(commands).join(" && "))
+                }
                 None => format!("`kvorum {part}"),
             };
         }
