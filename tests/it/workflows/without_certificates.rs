@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use kvorum_tests::cli::{output, succeeded, text};
+use kvorum_tests::cli::{Host, output, succeeded, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{Process, TestDir, free_port, repo_path};
@@ -60,9 +60,10 @@ fn certificate_password_and_tunnel_each_reach_only_their_own_keys() {
     ];
     let added = text(&first.run_cli(&add));
     assert!(added.contains("can read and write all keys"), "{added}");
-    let advised = added.split('`').find(|part| part.ends_with("auth enable"));
+    let advised = added.split('`').find(|part| part.contains("auth enable"));
     for command in advised.expect("it names the commands").split(" && ") {
-        first.run_ok(&Vec::from_iter(command.split(' ').skip(1)));
+        let arguments = Vec::from_iter(command.split(' ').skip(1));
+        succeeded(&output(&mut Host::LOCAL.kvorum(&arguments))).expect(command);
     }
     assert_eq!(
         text(&first.run_cli(&add)),
