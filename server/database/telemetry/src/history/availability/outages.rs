@@ -180,7 +180,13 @@ fn measure(witnesses: &[&Witness<'_>], (start, end): Period) -> Pause {
     let duration_ms = (!is_untimed).then_some(end - start);
 
     let term_before = at_start.iter().map(|span| span.gap.terms.0).max();
-    let at_end = spans().filter(|span| span.period.1 == end);
+
+    // The first to see the cluster work again may have begun its record after the start, and then is not among these.
+    let ends = spans()
+        .filter(|span| span.period.0 < end)
+        .map(|span| span.period.1);
+    let first_end = ends.filter(|span_end| *span_end >= end).min();
+    let at_end = spans().filter(|span| Some(span.period.1) == first_end);
     let term_after = at_end.map(|span| span.gap.terms.1).max();
 
     // A member that has crashed may have run beyond its last trace.
