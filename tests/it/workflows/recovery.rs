@@ -51,7 +51,8 @@ fn script(plan: &str, title: &str, pid_file: &Path) -> String {
     script
 }
 
-fn follow_plan(title: &str) {
+/// Follows the option with this title. `last_plan` is part of the plan once a second host has joined.
+fn follow_plan(title: &str, last_plan: &str) {
     let dir = TestDir::new("recovery-plan");
     let backups = dir.path().join("my backups");
     std::fs::create_dir(&backups).expect("a directory");
@@ -111,21 +112,21 @@ fn follow_plan(title: &str) {
     assert!(joined.status.success(), "{}", text(&joined));
     let rejoined = &mut members[1];
     rejoined.start();
-    plan_with(
-        rejoined,
-        "The cluster has a leader, with 2 of 2 voters online",
-    );
+    plan_with(rejoined, last_plan);
     assert!(rejoined.run_ok(&["get", "greeting"]).contains("hello"));
 }
 
 #[test]
 #[ignore = "slow tier: long"]
 fn printed_commands_recover_from_survivor() {
-    follow_plan("Recover from a");
+    follow_plan("Recover from a", "the cluster has 2 of its former 3 voters");
 }
 
 #[test]
 #[ignore = "slow tier: long"]
 fn printed_commands_restore_backup() {
-    follow_plan("Restore the newest backup");
+    follow_plan(
+        "Restore the newest backup",
+        "The cluster has a leader, with 2 of 2 voters online",
+    );
 }
