@@ -8,6 +8,8 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_ports};
 use kvorum_tests::until::{POLL_INTERVAL, until, within};
 
+use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, peak_anonymous_bytes};
+
 /// Much shorter than the timeouts after which a member closes an idle connection anyway.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -60,6 +62,50 @@ async fn unfinished_handshakes_are_limited_and_spare_clients() {
     let may_have_timed_out = started.elapsed() > RESPONSE_TIMEOUT;
     assert!(open > 580 || may_have_timed_out, "only {open} are left");
     earlier.call(status).await.expect("served");
+}
+
+#[test]
+#[ignore = "slow tier: long"]
+fn unfinished_headers_stay_within_the_limit() {
+    let frame = |kind: u8, stream: u8, payload: &[u8]| {
+        let [.., high, low] = payload.len().to_be_bytes();
+        [&[0, high, low, kind, 0, 0, 0, 0, stream], payload].concat()
+    };
+    let text = [b'a'; 15_000];
+    let http1 = [&b"POST /v3/kv/range HTTP/1.1\r\nx: "[..], &text.repeat(4)].concat();
+
+    // Settings, and then a header whose value of 61,566 bytes does not end.
+    let field = [&b"\x00\x01x\x7f\xff\xdf\x03"[..], &text].concat();
+    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+    let continuations = frame(9, 1, &text).repeat(3);
+    let http2 = [
+        preface,
+        frame(4, 0, &[]),
+        frame(1, 1, &field),
+        continuations,
+    ]
+    .concat();
+
+    for start in [http1, http2] {
+        let dir = TestDir::new("unfinished-headers");
+        let flags = ["--memory-limit=64MiB", FIXED_THREADS];
+        let member = Member::plain(&dir).flags(flags).started();
+        let address = member.address();
+
+        let send = |_| {
+            let mut socket = TcpStream::connect(address).ok()?;
+            socket.write_all(&start).ok().map(|()| socket)
+        };
+        let flood = Vec::from_iter((0..750).filter_map(send));
+        assert!(flood.len() > 100, "{} connections", flood.len());
+
+        // Connections are accepted in order.
+        assert_eq!(get(address, "/version").1, "HTTP/1.1 200");
+        if has_peak_or_skip() {
+            let mib = peak_anonymous_bytes(member.process().pid()) >> 20;
+            assert!(mib < 64, "{mib} MiB");
+        }
+    }
 }
 
 #[test]

@@ -138,6 +138,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> CoalescingIo<S> {
         self.0.borrow().monitor.in_header_block()
     }
 
+    /// Returns the size of the header block that the client has not finished, in bytes.
+    pub(crate) fn unfinished_header_bytes(&self) -> usize {
+        self.0.borrow().monitor.unfinished_header_bytes()
+    }
+
     /// Returns `true` if the client has pinged too often. The GOAWAY frame is then in the buffer, and no frame may
     /// follow it.
     pub(crate) fn too_many_pings(&self, open_calls: usize, interval_min: Duration) -> bool {

@@ -33,11 +33,12 @@ struct FrameHeaderScanner {
     payload_bytes: usize,
 }
 
-/// Type, flags and stream ID of a frame.
+/// Type, flags, stream ID and length of a frame.
 struct FrameHeader {
     kind: u8,
     flags: u8,
     stream: u32,
+    payload_bytes: usize,
 }
 
 impl FrameHeaderScanner {
@@ -63,6 +64,7 @@ impl FrameHeaderScanner {
                     kind,
                     flags,
                     stream,
+                    payload_bytes: self.payload_bytes,
                 });
             }
         }
@@ -85,6 +87,8 @@ pub(crate) struct FrameMonitor {
     expects_continuation: bool,
     /// True if the current frame belongs to a header block.
     in_headers: bool,
+    /// Length of the frames of the latest header block, in bytes.
+    header_bytes: usize,
     /// True if something has been received since the last call of `take_received`.
     has_received: bool,
     /// Frames received since the last call of `take_frames`.
@@ -105,7 +109,11 @@ impl FrameMonitor {
             *in_headers = matches!(head.kind, HEADERS | CONTINUATION);
             match head.kind {
                 PING if head.flags & ACK == 0 => *unchecked += 1,
-                HEADERS => *last_stream = head.stream.max(*last_stream),
+                HEADERS => {
+                    *last_stream = head.stream.max(*last_stream);
+                    self.header_bytes = head.payload_bytes;
+                }
+                CONTINUATION => self.header_bytes += head.payload_bytes,
                 _ => {}
             }
             if *in_headers {
@@ -127,6 +135,15 @@ impl FrameMonitor {
     /// Returns `true` from the header of a HEADERS frame to the end of the block.
     pub(crate) const fn in_header_block(&self) -> bool {
         self.expects_continuation || self.in_headers && self.received.payload_bytes > 0
+    }
+
+    /// Returns the length of the frames of an unfinished header block, in bytes; 0 outside of one.
+    pub(crate) const fn unfinished_header_bytes(&self) -> usize {
+        if self.in_header_block() {
+            self.header_bytes
+        } else {
+            0
+        }
     }
 
     /// Processes sent bytes.

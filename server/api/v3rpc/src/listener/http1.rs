@@ -1,7 +1,8 @@
 //! HTTP/1 connections, with the same limits for the API and the console.
 
 use std::{
-    cell::Cell, convert::Infallible, error::Error, io, pin::pin, rc::Rc, sync::Arc, time::Duration,
+    cell::Cell, convert::Infallible, error::Error, io, pin::pin, rc::Rc, sync::Arc, task::Poll,
+    time::Duration,
 };
 
 use axum::Router;
@@ -25,6 +26,7 @@ use crate::access::client_identity::ClientIdentity;
 use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::gateway::{self};
+use crate::listener::header_charge::HeaderCharge;
 use crate::listener::http2::REVOKED_DRAIN_TIMEOUT;
 use crate::options::{ListenerScope, ServerOptions};
 use crate::shutdown::ShutdownSignal;
@@ -50,6 +52,7 @@ pub(crate) async fn serve_gateway(
         ListenerScope::Metrics => SHORT_IDLE_TIMEOUT,
         _ => IDLE_TIMEOUT,
     };
+    let header_charge = HeaderCharge::new(info.limiter.memory.stream_buffers());
     let info = Rc::new(info);
     let upgrade = Rc::new(Cell::new(None));
     let service_upgrade = Rc::clone(&upgrade);
@@ -82,6 +85,7 @@ pub(crate) async fn serve_gateway(
             Ok::<_, Infallible>(response)
         }
     });
+    let socket = (socket, Some(header_charge));
     serve(socket, service, &options, revoked, idle_timeout, stop).await?;
 
     if let Some(after_http) = upgrade.take() {
@@ -115,8 +119,9 @@ pub(crate) async fn serve_router(
         }
         router.clone().oneshot(request)
     });
+    // These listeners allow only a few connections.
     serve(
-        socket,
+        (socket, None),
         service,
         options,
         identity.wait_revoked(),
@@ -129,7 +134,10 @@ pub(crate) async fn serve_router(
 /// Serves a connection until it closes or `revoked` completes. When the listener stops, the request in flight may
 /// complete within the drain timeout.
 async fn serve<S, B>(
-    socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    (socket, mut header_charge): (
+        impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        Option<HeaderCharge>,
+    ),
     service: S,
     options: &ServerOptions,
     revoked: impl Future,
@@ -173,11 +181,21 @@ where
         .with_upgrades();
     let mut connection = pin!(connection);
 
+    // Polled after the connection, so a head that has arrived whole costs nothing.
+    let out_of_memory = std::future::poll_fn(|_| {
+        let charge = header_charge.as_mut();
+        match charge.map(|charge| charge.wait_with(phase.head_bytes())) {
+            Some(Err(error)) => Poll::Ready(error),
+            Some(Ok(())) | None => Poll::Pending,
+        }
+    });
+
     let served = tokio::select! {
         biased;
         // HTTP/1 has no message for closing the connection.
         _ = revoked => return Ok(()),
         served = connection.as_mut() => served,
+        error = out_of_memory => return Err(error),
         () = phase.timed_out(options.header_timeout, idle_timeout) => return Err(io::ErrorKind::TimedOut.into()),
         () = stop.wait() => {
             connection.as_mut().graceful_shutdown();
@@ -191,8 +209,8 @@ where
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Idle,
-    /// Part of a request head has arrived.
-    Head,
+    /// This many bytes of a request head have arrived.
+    Head(usize),
     Busy,
 }
 
@@ -209,8 +227,24 @@ impl PhaseTracker {
     }
 
     fn on_read(&self, bytes: &[u8]) {
-        if !bytes.is_empty() && *self.0.borrow() == Phase::Idle {
-            self.0.send_replace(Phase::Head);
+        // Only the first bytes notify, because the timeout starts again with each notification.
+        self.0.send_if_modified(|phase| match phase {
+            Phase::Idle if !bytes.is_empty() => {
+                *phase = Phase::Head(bytes.len());
+                true
+            }
+            Phase::Head(received) => {
+                *received += bytes.len();
+                false
+            }
+            Phase::Idle | Phase::Busy => false,
+        });
+    }
+
+    fn head_bytes(&self) -> usize {
+        match *self.0.borrow() {
+            Phase::Head(received) => received,
+            Phase::Idle | Phase::Busy => 0,
         }
     }
 
@@ -225,7 +259,7 @@ impl PhaseTracker {
         loop {
             let limit = match *phases.borrow_and_update() {
                 Phase::Idle => idle_timeout,
-                Phase::Head => header_timeout,
+                Phase::Head(_) => header_timeout,
                 Phase::Busy => Duration::MAX,
             };
             if timeout(limit, phases.changed()).await.is_err() {

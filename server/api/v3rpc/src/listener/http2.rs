@@ -37,6 +37,7 @@ use crate::grpc::{framing, headers};
 use crate::limits::receive::stream_window_bytes;
 use crate::listener::call_body::CallBody;
 use crate::listener::coalescing_io::CoalescingIo;
+use crate::listener::header_charge::HeaderCharge;
 use crate::listener::io_pause::IoPause;
 use crate::options::{ListenerScope, ServerOptions};
 use crate::route::{Rpc, Stream};
@@ -85,6 +86,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin + 'static,
 {
     let socket = CoalescingIo::new(socket, read_ahead, info.limiter.memory.stream_buffers());
+    let header_charge = HeaderCharge::new(info.limiter.memory.stream_buffers());
     let calls = OpenCalls::default();
     info.calls = calls.executor().clone();
     let (scope, identity) = (info.scope, info.identity.clone());
@@ -112,6 +114,7 @@ where
         calls,
         header_block_timeout: options.header_timeout,
         header_block_timer: None,
+        header_charge,
         ping_interval_min: options.ping_interval_min,
         keepalive: Keepalive::new(options),
         io_pause: None,
@@ -208,6 +211,7 @@ struct Driver<'a, S, C> {
     header_block_timeout: Duration,
     /// Runs while the peer is in the middle of a header block.
     header_block_timer: Option<Pin<Box<Sleep>>>,
+    header_charge: HeaderCharge,
     ping_interval_min: Duration,
     keepalive: Keepalive,
     /// Pause after a long pass.
@@ -331,12 +335,18 @@ where
         }
     }
 
-    /// Ready if a header block does not end in time.
+    /// Ready if a header block does not end in time, or its client has no memory to wait with it.
     fn poll_header_block(&mut self, task: &mut Context<'_>) -> Poll<()> {
         if !self.socket.in_header_block() {
             self.header_block_timer = None;
             return Poll::Pending;
         }
+
+        let bytes = self.socket.unfinished_header_bytes();
+        if self.header_charge.wait_with(bytes).is_err() {
+            return Poll::Ready(());
+        }
+
         let timeout = self.header_block_timeout;
         let timer = self
             .header_block_timer

@@ -11,6 +11,7 @@ pub(crate) mod connection;
 mod frame_budget;
 pub(crate) mod frame_monitor;
 mod handshake_failure;
+mod header_charge;
 pub(crate) mod http1;
 pub(crate) mod http2;
 pub(crate) mod https_redirect;
