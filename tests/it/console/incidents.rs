@@ -179,8 +179,8 @@ fn edited_export_overwrites_only_on_request() {
     assert!(!too_early.status.success(), "{too_early:?}");
     let (_, advice) = pruned.trim_end().rsplit_once("kvorum ").expect(&pruned);
     run(&format!("{advice} --yes"));
-    let (_, revisions) = advice.rsplit_once(' ').expect(advice);
-    let first = revisions.split('-').next().expect(advice);
+    let (_, revisions) = advice.split_once("--undo ").expect(advice);
+    let first = revisions.split(['-', ' ']).next().expect(advice);
     let revision = first.parse::<i64>().expect(advice) - 1;
     let earlier = run(&format!("keys export --revision {revision}"));
     assert_eq!(run("keys export"), earlier);
