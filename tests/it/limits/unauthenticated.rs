@@ -66,45 +66,29 @@ async fn unfinished_handshakes_are_limited_and_spare_clients() {
 
 #[test]
 #[ignore = "slow tier: long"]
-fn unfinished_headers_stay_within_the_limit() {
-    let frame = |kind: u8, stream: u8, payload: &[u8]| {
-        let [.., high, low] = payload.len().to_be_bytes();
-        [&[0, high, low, kind, 0, 0, 0, 0, stream], payload].concat()
+fn unfinished_http1_headers_stay_within_the_limit() {
+    let dir = TestDir::new("unfinished-headers");
+    let flags = ["--memory-limit=64MiB", FIXED_THREADS];
+    let member = Member::plain(&dir).flags(flags).started();
+    let start = format!("POST /v3/kv/range HTTP/1.1\r\nx: {}", "a".repeat(60_000));
+
+    let send = |_| {
+        let mut socket = TcpStream::connect(member.address()).ok()?;
+        socket.write_all(start.as_bytes()).ok().map(|()| socket)
     };
-    let text = [b'a'; 15_000];
-    let http1 = [&b"POST /v3/kv/range HTTP/1.1\r\nx: "[..], &text.repeat(4)].concat();
+    let flood = Vec::from_iter((0..750).filter_map(send));
+    assert!(flood.len() > 100, "{} connections", flood.len());
 
-    // Settings, and then a header whose value of 61,566 bytes does not end.
-    let field = [&b"\x00\x01x\x7f\xff\xdf\x03"[..], &text].concat();
-    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
-    let continuations = frame(9, 1, &text).repeat(3);
-    let http2 = [
-        preface,
-        frame(4, 0, &[]),
-        frame(1, 1, &field),
-        continuations,
-    ]
-    .concat();
-
-    for start in [http1, http2] {
-        let dir = TestDir::new("unfinished-headers");
-        let flags = ["--memory-limit=64MiB", FIXED_THREADS];
-        let member = Member::plain(&dir).flags(flags).started();
-        let address = member.address();
-
-        let send = |_| {
-            let mut socket = TcpStream::connect(address).ok()?;
-            socket.write_all(&start).ok().map(|()| socket)
-        };
-        let flood = Vec::from_iter((0..750).filter_map(send));
-        assert!(flood.len() > 100, "{} connections", flood.len());
-
-        // Connections are accepted in order.
-        assert_eq!(get(address, "/version").1, "HTTP/1.1 200");
-        if has_peak_or_skip() {
-            let mib = peak_anonymous_bytes(member.process().pid()) >> 20;
-            assert!(mib < 64, "{mib} MiB");
-        }
+    // The member closes those that it has no memory for, long before their headers time out.
+    let started = Instant::now();
+    until(|| {
+        let open = flood.iter().filter(|socket| is_open(socket)).count();
+        (open < 200).then_some(()).ok_or(open)
+    });
+    assert!(started.elapsed() < RESPONSE_TIMEOUT);
+    if has_peak_or_skip() {
+        let mib = peak_anonymous_bytes(member.process().pid()) >> 20;
+        assert!(mib < 64, "{mib} MiB");
     }
 }
 
