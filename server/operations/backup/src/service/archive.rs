@@ -37,7 +37,7 @@ pub(super) const TICK: Duration = Duration::from_secs(1);
 const COMPACTION_WAIT_TICKS: u32 = 5;
 /// Target size of a change log in bytes. Files always end at a revision boundary.
 const FILE_BYTES: usize = 4 << 20;
-/// Size of the saved changes from which the other members are told of them, in bytes.
+/// Size of the saved changes that makes the leader notify the other members, in bytes.
 const RECORD_BYTES: usize = 256 << 10;
 /// Records read per page.
 const PAGE_RECORDS: usize = 16;
