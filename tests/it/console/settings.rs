@@ -74,14 +74,17 @@ fn settings_reach_new_members_and_survive_recovery() {
     });
     assert_eq!(quota(&b), Some(32 << 20));
 
-    let listed = config(&b);
-    for member in listed["members"].as_array().expect("a list") {
-        assert_eq!(
-            member["report"]["failures"].as_array().map(Vec::len),
-            Some(0),
-            "{member}"
-        );
-    }
+    // A new member gets the key for secrets shortly after it has joined.
+    let listed = until(|| {
+        let listed = config(&b);
+        let members = listed["members"].as_array().expect("a list");
+        let is_sound = |member: &Value| member["report"]["failures"] == Value::Array(Vec::new());
+        if members.len() == 2 && members.iter().all(is_sound) {
+            Ok(listed)
+        } else {
+            Err(listed)
+        }
+    });
 
     b.kill();
     a.kill();
