@@ -3,6 +3,7 @@
 //! There is one module per kind of load. Start with `large_ranges`.
 
 mod faulty_application;
+mod grown_connections;
 mod hostile_requests;
 mod key_routes;
 mod large_ranges;

@@ -8,8 +8,6 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_ports};
 use kvorum_tests::until::{POLL_INTERVAL, until, within};
 
-use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, peak_anonymous_bytes};
-
 /// Much shorter than the timeouts after which a member closes an idle connection anyway.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -62,34 +60,6 @@ async fn unfinished_handshakes_are_limited_and_spare_clients() {
     let may_have_timed_out = started.elapsed() > RESPONSE_TIMEOUT;
     assert!(open > 580 || may_have_timed_out, "only {open} are left");
     earlier.call(status).await.expect("served");
-}
-
-#[test]
-#[ignore = "slow tier: long"]
-fn unfinished_http1_headers_stay_within_the_limit() {
-    let dir = TestDir::new("unfinished-headers");
-    let flags = ["--memory-limit=64MiB", FIXED_THREADS];
-    let member = Member::plain(&dir).flags(flags).started();
-    let start = format!("POST /v3/kv/range HTTP/1.1\r\nx: {}", "a".repeat(60_000));
-
-    let send = |_| {
-        let mut socket = TcpStream::connect(member.address()).ok()?;
-        socket.write_all(start.as_bytes()).ok().map(|()| socket)
-    };
-    let flood = Vec::from_iter((0..750).filter_map(send));
-    assert!(flood.len() > 100, "{} connections", flood.len());
-
-    // The member closes those that it has no memory for, long before their headers time out.
-    let started = Instant::now();
-    until(|| {
-        let open = flood.iter().filter(|socket| is_open(socket)).count();
-        (open < 200).then_some(()).ok_or(open)
-    });
-    assert!(started.elapsed() < RESPONSE_TIMEOUT);
-    if has_peak_or_skip() {
-        let mib = peak_anonymous_bytes(member.process().pid()) >> 20;
-        assert!(mib < 64, "{mib} MiB");
-    }
 }
 
 #[test]

@@ -250,7 +250,8 @@ async fn serve_connections(
             }
             Some(accepted) = accepted.recv() => match TcpStream::from_std(accepted.socket) {
                 Ok(socket) => {
-                    let serving = serve(Rc::clone(&context), socket, accepted.config, accepted.slot, stop.clone());
+                    // Boxed, or the task would have room for it twice.
+                    let serving = Box::pin(serve(Rc::clone(&context), socket, accepted.config, accepted.slot, stop.clone()));
                     connections.spawn_local(async move {
                         serving.await;
                         drop(accepted.permit);

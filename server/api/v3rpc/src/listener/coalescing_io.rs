@@ -23,7 +23,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::limits::paced_reads::read_at_most;
 use crate::listener::authority_filter::AuthorityFilter;
 use crate::listener::frame_budget::FrameBudget;
-use crate::listener::frame_monitor::FrameMonitor;
+use crate::listener::frame_monitor::{FrameMonitor, HeaderBlocks};
 
 /// Buffered bytes from which a write first waits for the socket. Bounds the buffer for slow readers.
 const HIGH_WATER_BYTES: usize = 256 * 1024;
@@ -138,9 +138,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> CoalescingIo<S> {
         self.0.borrow().monitor.in_header_block()
     }
 
-    /// Returns the size of the header block that the client has not finished, in bytes.
-    pub(crate) fn unfinished_header_bytes(&self) -> usize {
-        self.0.borrow().monitor.unfinished_header_bytes()
+    /// Returns what decides the memory of the client's headers.
+    pub(crate) fn header_blocks(&self) -> HeaderBlocks {
+        self.0.borrow().monitor.header_blocks()
     }
 
     /// Returns `true` if the client has pinged too often. The GOAWAY frame is then in the buffer, and no frame may

@@ -208,7 +208,9 @@ async fn serve_socket(
                 record(chain, reason_of_certificate(&*reason));
                 reject(cx, config, remote, &reason.to_string())
             })?;
-            serve_protocol(cx, config, client, stream, stop).await
+
+            // Boxed, because each future from here on has room for its own copy.
+            serve_protocol(cx, config, client, Box::new(stream), stop).await
         }
         _ if !is_tls && config.allow_plaintext => {
             serve_protocol(cx, config, client, socket, stop).await

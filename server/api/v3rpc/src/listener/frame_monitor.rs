@@ -71,6 +71,14 @@ impl FrameHeaderScanner {
     }
 }
 
+/// The header blocks that a connection has received.
+pub(crate) struct HeaderBlocks {
+    /// Length of the largest, in bytes.
+    pub(crate) peak_bytes: usize,
+    /// True while the latest lacks its last frame.
+    pub(crate) expects_continuation: bool,
+}
+
 /// State of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct FrameMonitor {
@@ -89,6 +97,8 @@ pub(crate) struct FrameMonitor {
     in_headers: bool,
     /// Length of the frames of the latest header block, in bytes.
     header_bytes: usize,
+    /// The largest that `header_bytes` has been.
+    peak_header_bytes: usize,
     /// True if something has been received since the last call of `take_received`.
     has_received: bool,
     /// Frames received since the last call of `take_frames`.
@@ -118,6 +128,7 @@ impl FrameMonitor {
             }
             if *in_headers {
                 *expects_continuation = head.flags & END_HEADERS == 0;
+                self.peak_header_bytes = self.peak_header_bytes.max(self.header_bytes);
             }
         });
     }
@@ -137,12 +148,11 @@ impl FrameMonitor {
         self.expects_continuation || self.in_headers && self.received.payload_bytes > 0
     }
 
-    /// Returns the length of the frames of an unfinished header block, in bytes; 0 outside of one.
-    pub(crate) const fn unfinished_header_bytes(&self) -> usize {
-        if self.in_header_block() {
-            self.header_bytes
-        } else {
-            0
+    /// Returns what decides the memory of the client's headers.
+    pub(crate) const fn header_blocks(&self) -> HeaderBlocks {
+        HeaderBlocks {
+            peak_bytes: self.peak_header_bytes,
+            expects_continuation: self.expects_continuation,
         }
     }
 

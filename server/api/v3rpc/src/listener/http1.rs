@@ -1,7 +1,15 @@
 //! HTTP/1 connections, with the same limits for the API and the console.
 
 use std::{
-    cell::Cell, convert::Infallible, error::Error, io, pin::pin, rc::Rc, sync::Arc, task::Poll,
+    cell::Cell,
+    convert::Infallible,
+    error::Error,
+    io,
+    pin::{Pin, pin},
+    rc::Rc,
+    sync::Arc,
+    sync::atomic::{AtomicUsize, Ordering},
+    task::{Context, Poll},
     time::Duration,
 };
 
@@ -15,24 +23,28 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
+    io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::watch,
     time::{sleep, timeout},
 };
-use tokio_util::io::InspectReader;
 use tower::ServiceExt as _;
 
 use crate::access::client_identity::ClientIdentity;
 use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::gateway::{self};
-use crate::listener::header_charge::HeaderCharge;
+use crate::limits::paced_reads::read_at_most;
+use crate::listener::grown_buffers::GrownBuffers;
 use crate::listener::http2::REVOKED_DRAIN_TIMEOUT;
 use crate::options::{ListenerScope, ServerOptions};
 use crate::shutdown::ShutdownSignal;
 
 /// Maximum size of the request line and headers; one read of the socket may exceed it.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
+/// Size of one read. hyper doubles its buffer whenever a read fills 8 KiB, and an idle connection keeps it.
+const READ_BYTES_MAX: usize = 8 * 1024 - 1;
+/// What hyper keeps for each byte of the largest request head.
+const BYTES_PER_HEAD_BYTE: usize = 2;
 /// Time after which an idle connection is closed, as its client may have disappeared. A request sent at that exact
 /// moment fails, so the value avoids common polling intervals.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(7_477);
@@ -52,8 +64,8 @@ pub(crate) async fn serve_gateway(
         ListenerScope::Metrics => SHORT_IDLE_TIMEOUT,
         _ => IDLE_TIMEOUT,
     };
-    let header_charge = HeaderCharge::new(info.limiter.memory.stream_buffers());
     let info = Rc::new(info);
+    let grown_buffers = GrownBuffers::new(&cx, &info);
     let upgrade = Rc::new(Cell::new(None));
     let service_upgrade = Rc::clone(&upgrade);
 
@@ -85,7 +97,7 @@ pub(crate) async fn serve_gateway(
             Ok::<_, Infallible>(response)
         }
     });
-    let socket = (socket, Some(header_charge));
+    let socket = (socket, Some(grown_buffers));
     serve(socket, service, &options, revoked, idle_timeout, stop).await?;
 
     if let Some(after_http) = upgrade.take() {
@@ -134,9 +146,9 @@ pub(crate) async fn serve_router(
 /// Serves a connection until it closes or `revoked` completes. When the listener stops, the request in flight may
 /// complete within the drain timeout.
 async fn serve<S, B>(
-    (socket, mut header_charge): (
+    (socket, mut grown_buffers): (
         impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        Option<HeaderCharge>,
+        Option<GrownBuffers>,
     ),
     service: S,
     options: &ServerOptions,
@@ -152,8 +164,10 @@ where
 {
     let phase = PhaseTracker::new();
     let (reader, writer) = tokio::io::split(socket);
-    let tracker = phase.clone();
-    let reader = InspectReader::new(reader, move |bytes: &[u8]| tracker.on_read(bytes));
+    let reader = TrackedReads {
+        reader,
+        phase: phase.clone(),
+    };
     let socket = tokio::io::join(reader, writer);
 
     let tracker = phase.clone();
@@ -181,10 +195,9 @@ where
         .with_upgrades();
     let mut connection = pin!(connection);
 
-    // Polled after the connection, so a head that has arrived whole costs nothing.
     let out_of_memory = std::future::poll_fn(|_| {
-        let charge = header_charge.as_mut();
-        match charge.map(|charge| charge.wait_with(phase.head_bytes())) {
+        let bytes = phase.peak_head_bytes() * BYTES_PER_HEAD_BYTE;
+        match grown_buffers.as_mut().map(|buffers| buffers.cover(bytes)) {
             Some(Err(error)) => Poll::Ready(error),
             Some(Ok(())) | None => Poll::Pending,
         }
@@ -206,6 +219,26 @@ where
     served.map_err(io::Error::other)
 }
 
+/// Reads in small steps, and reports them to the phase.
+struct TrackedReads<R> {
+    reader: R,
+    phase: PhaseTracker,
+}
+
+impl<R: AsyncRead + Unpin> AsyncRead for TrackedReads<R> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        task: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        let reader = Pin::new(&mut self.reader);
+        let polled = read_at_most(READ_BYTES_MAX, buffer, |part| reader.poll_read(task, part));
+        self.phase.on_read(buffer.filled().len() - before);
+        polled
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Idle,
@@ -216,46 +249,51 @@ enum Phase {
 
 /// Phase of a connection, which determines its timeout.
 #[derive(Clone)]
-struct PhaseTracker(watch::Sender<Phase>);
+struct PhaseTracker {
+    phase: watch::Sender<Phase>,
+    peak_head_bytes: Arc<AtomicUsize>,
+}
 
 /// Keeps a connection in the phase `Busy`.
 struct BusyGuard(PhaseTracker);
 
 impl PhaseTracker {
     fn new() -> Self {
-        Self(watch::Sender::new(Phase::Idle))
+        Self {
+            phase: watch::Sender::new(Phase::Idle),
+            peak_head_bytes: Arc::default(),
+        }
     }
 
-    fn on_read(&self, bytes: &[u8]) {
+    fn on_read(&self, bytes: usize) {
         // Only the first bytes notify, because the timeout starts again with each notification.
-        self.0.send_if_modified(|phase| match phase {
-            Phase::Idle if !bytes.is_empty() => {
-                *phase = Phase::Head(bytes.len());
+        self.phase.send_if_modified(|phase| match phase {
+            Phase::Idle if bytes > 0 => {
+                *phase = Phase::Head(bytes);
                 true
             }
             Phase::Head(received) => {
-                *received += bytes.len();
+                *received += bytes;
+                self.peak_head_bytes.fetch_max(*received, Ordering::Relaxed);
                 false
             }
             Phase::Idle | Phase::Busy => false,
         });
     }
 
-    fn head_bytes(&self) -> usize {
-        match *self.0.borrow() {
-            Phase::Head(received) => received,
-            Phase::Idle | Phase::Busy => 0,
-        }
+    /// Returns the size of the largest request head that took several reads, in bytes.
+    fn peak_head_bytes(&self) -> usize {
+        self.peak_head_bytes.load(Ordering::Relaxed)
     }
 
     fn begin_request(&self) -> BusyGuard {
-        self.0.send_replace(Phase::Busy);
+        self.phase.send_replace(Phase::Busy);
         BusyGuard(self.clone())
     }
 
     /// Returns once a phase has lasted too long.
     async fn timed_out(&self, header_timeout: Duration, idle_timeout: Duration) {
-        let mut phases = self.0.subscribe();
+        let mut phases = self.phase.subscribe();
         loop {
             let limit = match *phases.borrow_and_update() {
                 Phase::Idle => idle_timeout,
@@ -271,7 +309,7 @@ impl PhaseTracker {
 
 impl Drop for BusyGuard {
     fn drop(&mut self) {
-        self.0.0.send_replace(Phase::Idle);
+        self.0.phase.send_replace(Phase::Idle);
     }
 }
 

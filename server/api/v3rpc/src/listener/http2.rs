@@ -37,7 +37,7 @@ use crate::grpc::{framing, headers};
 use crate::limits::receive::stream_window_bytes;
 use crate::listener::call_body::CallBody;
 use crate::listener::coalescing_io::CoalescingIo;
-use crate::listener::header_charge::HeaderCharge;
+use crate::listener::grown_buffers::GrownBuffers;
 use crate::listener::io_pause::IoPause;
 use crate::options::{ListenerScope, ServerOptions};
 use crate::route::{Rpc, Stream};
@@ -63,6 +63,12 @@ const PASS_CALLS_MAX: usize = 256;
 const PASS_READ_BYTES: usize = 64 * 1024;
 /// Bytes written in one pass from which the thread's other connections go first.
 const PASS_WRITE_BYTES: usize = 32 * 1024;
+/// What h2 keeps of a call that has ended, in bytes: the slots of its stream and of its response's frames.
+const ENDED_CALL_BYTES: usize = 1024;
+/// What h2 keeps for each byte of the largest header block, which it collects and decompresses.
+const BYTES_PER_HEADER_BYTE: usize = 3;
+/// Most that h2 has decoded from the first frames of a header block, in bytes. One byte can stand for a whole header.
+const DECODED_HEADERS_BYTES: usize = 192 * 1024;
 /// Time after a GOAWAY during which calls that were in flight are still accepted.
 const LINGER: Duration = Duration::from_millis(100);
 
@@ -77,71 +83,99 @@ const DISCARD_KIB_MAX: usize = 256;
 /// Serves a connection until it closes, or until the listener stops and its calls have completed.
 pub(crate) async fn serve<S>(
     cx: Rc<IoContext>,
-    mut info: ConnectionInfo,
+    info: ConnectionInfo,
     socket: S,
     read_ahead: Bytes,
-    mut stop: ShutdownSignal,
+    stop: ShutdownSignal,
 ) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Unpin + 'static,
 {
     let socket = CoalescingIo::new(socket, read_ahead, info.limiter.memory.stream_buffers());
-    let header_charge = HeaderCharge::new(info.limiter.memory.stream_buffers());
+
+    // h2's buffers are freed before the wait for the client.
+    let (outcome, is_closed_by_client) = serve_calls(cx, info, socket.clone(), stop).await;
+    close(socket, !is_closed_by_client).await;
+    outcome
+}
+
+/// Returns the outcome of the connection, and `true` if the client has closed it. Otherwise, the client may not have read the
+/// last frames yet.
+async fn serve_calls<S>(
+    cx: Rc<IoContext>,
+    mut info: ConnectionInfo,
+    socket: CoalescingIo<S>,
+    mut stop: ShutdownSignal,
+) -> (io::Result<()>, bool)
+where
+    S: AsyncRead + AsyncWrite + Unpin + 'static,
+{
     let calls = OpenCalls::default();
     info.calls = calls.executor().clone();
     let (scope, identity) = (info.scope, info.identity.clone());
+    let info = Rc::new(info);
+    let grown_buffers = GrownBuffers::new(&cx, &info);
     let finite_calls = Rc::new(Cell::new(0));
     let service = {
         let cx = Rc::clone(&cx);
-        let info = Rc::new(info);
         let finite_calls = Rc::clone(&finite_calls);
         service_fn(move |request| respond(&cx, &info, &finite_calls, request))
     };
 
     let options = &cx.options;
-    let connection = http2::Builder::new(calls.executor().clone())
-        .auto_date_header(false)
-        .initial_stream_window_size(stream_window_bytes(cx.handle.memory().capacity_bytes()))
-        .initial_connection_window_size(WINDOW_BYTES)
-        .max_concurrent_streams(options.max_concurrent_streams.min(CALLS_MAX))
-        .max_header_list_size(HEADER_BYTES_MAX)
-        .max_pending_accept_reset_streams(RESET_STREAMS_MAX)
-        .max_send_buf_size(SEND_BUFFER_BYTES)
-        .serve_connection(TokioIo::new(socket.clone()), service);
+    let mut connection = Box::pin(
+        http2::Builder::new(calls.executor().clone())
+            .auto_date_header(false)
+            .initial_stream_window_size(stream_window_bytes(cx.handle.memory().capacity_bytes()))
+            .initial_connection_window_size(WINDOW_BYTES)
+            .max_concurrent_streams(options.max_concurrent_streams.min(CALLS_MAX))
+            .max_header_list_size(HEADER_BYTES_MAX)
+            .max_pending_accept_reset_streams(RESET_STREAMS_MAX)
+            .max_send_buf_size(SEND_BUFFER_BYTES)
+            .serve_connection(TokioIo::new(socket.clone()), service),
+    );
     let mut driver = Driver {
-        connection: pin!(connection),
-        socket: socket.clone(),
+        connection: connection.as_mut(),
+        socket,
         calls,
+        peak_calls: 0,
+        grown_buffers,
+        is_too_large: false,
         header_block_timeout: options.header_timeout,
         header_block_timer: None,
-        header_charge,
         ping_interval_min: options.ping_interval_min,
         keepalive: Keepalive::new(options),
         io_pause: None,
     };
 
+    // A connection that has outgrown its client's share ends as at a shutdown, and the client opens a small one.
+    let served = std::future::poll_fn(|task| match driver.poll(task) {
+        Poll::Pending if driver.is_too_large => Poll::Ready(None),
+        polled => polled.map(Some),
+    });
+
     let outcome = tokio::select! {
         biased;
         // Checked first, so that no request is processed after a revocation.
         () = std::future::poll_fn(|_| poll_revoked(&cx, &identity)) => None,
-        outcome = std::future::poll_fn(|task| driver.poll(task)) => Some(outcome),
+        outcome = served => outcome,
         () = stop.wait() => None,
         () = cx.turned_away(scope, &identity) => None,
         _ = identity.wait_revoked() => None,
     };
+    if let Some(outcome) = outcome {
+        let is_closed_by_client = outcome.is_ok();
+        return (outcome, is_closed_by_client);
+    }
 
     let drain_timeout = match identity.revocation_error() {
         Some(_) => REVOKED_DRAIN_TIMEOUT,
         None => options.drain_timeout,
     };
-    // Unless the client has closed the connection, it may not have read the last frames yet.
-    let should_linger = !matches!(outcome, Some(Ok(())));
-    let outcome = match outcome {
-        Some(outcome) => outcome,
-        None => drain(&mut driver, &finite_calls, drain_timeout).await,
-    };
-    close(socket, should_linger).await;
-    outcome
+    (
+        drain(&mut driver, &finite_calls, drain_timeout).await,
+        false,
+    )
 }
 
 /// Flushes the final frames, such as a GOAWAY with its reason.
@@ -208,10 +242,14 @@ struct Driver<'a, S, C> {
     connection: Pin<&'a mut C>,
     socket: CoalescingIo<S>,
     calls: OpenCalls,
+    /// Most calls that were open at once.
+    peak_calls: usize,
+    grown_buffers: GrownBuffers,
+    /// True once the client has had no room for what h2 keeps.
+    is_too_large: bool,
     header_block_timeout: Duration,
     /// Runs while the peer is in the middle of a header block.
     header_block_timer: Option<Pin<Box<Sleep>>>,
-    header_charge: HeaderCharge,
     ping_interval_min: Duration,
     keepalive: Keepalive,
     /// Pause after a long pass.
@@ -296,7 +334,9 @@ where
                 return Poll::Ready(closed.map_err(io::Error::other));
             }
 
+            let open = self.calls.len();
             let started = self.calls.take_started(PASS_CALLS_MAX - ended, task);
+            self.peak_calls = self.peak_calls.max(open + started);
             ended = PASS_CALLS_MAX.min(ended + started);
 
             // Stop if no call was started: a client can send an endless stream of other frames.
@@ -328,11 +368,26 @@ where
             self.io_pause.get_or_insert_with(|| IoPause::start(task));
         }
 
+        self.is_too_large = self.grown_buffers.cover(self.grown_bytes()).is_err();
         if is_dead || self.poll_header_block(task).is_ready() {
             Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
         } else {
             Poll::Pending
         }
+    }
+
+    /// Returns the memory that h2 holds beyond that of a new connection and of the open calls, in bytes.
+    fn grown_bytes(&self) -> usize {
+        // An open call is charged for more than twice its slots. So small bursts do not end a client's many streams.
+        let ended_calls = self.peak_calls.saturating_sub(2 * self.calls.len());
+        let headers = self.socket.header_blocks();
+        let decoded_bytes = if headers.expects_continuation {
+            DECODED_HEADERS_BYTES
+        } else {
+            0
+        };
+
+        ended_calls * ENDED_CALL_BYTES + headers.peak_bytes * BYTES_PER_HEADER_BYTE + decoded_bytes
     }
 
     /// Ready if a header block does not end in time, or its client has no memory to wait with it.
@@ -342,8 +397,7 @@ where
             return Poll::Pending;
         }
 
-        let bytes = self.socket.unfinished_header_bytes();
-        if self.header_charge.wait_with(bytes).is_err() {
+        if self.is_too_large && self.socket.header_blocks().expects_continuation {
             return Poll::Ready(());
         }
 
