@@ -112,8 +112,8 @@ impl HistoryReader for StoreHistory<'_> {
         drop(store);
 
         let records = records.scan(from, Revision::last_of(to), limit)?;
-        // If a snapshot lacks the rest of this revision, that would look like its end.
-        if from.sub > 0 && self.0.compactions().removed_to().is_none() {
+        // If a snapshot lacks the last changes of a revision, that would look like its end.
+        if self.0.compactions().removed_to().is_none() {
             return Ok(HistoryPage::unavailable(from.main));
         }
         self.check_gap(from, HistoryPage::from_scan(records, limit, to))
