@@ -2,6 +2,7 @@
 //!
 //! Start reading at [`framing`].
 
+mod chunks;
 pub(crate) mod compression;
 pub(crate) mod framing;
 pub(crate) mod headers;

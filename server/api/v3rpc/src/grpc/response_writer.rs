@@ -16,6 +16,7 @@ use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, k
 use crate::connection::calls::{OpenCall, Watchdog};
 use crate::connection::info::ConnectionInfo;
 use crate::error::Status;
+use crate::grpc::chunks::Chunks;
 use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, put_prefix};
 use crate::grpc::range_response::RangeResponseParts;
 use crate::limits::unread_responses::{UnreadCharge, UnreadResponses};
@@ -25,9 +26,6 @@ use crate::limits::unread_responses::{UnreadCharge, UnreadResponses};
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Stall timeout on a connection that recently had a response abandoned.
 const REPEATED_STALL_TIMEOUT: Duration = Duration::from_millis(200);
-/// Maximum size of the chunks in which a large response is passed to hyper, which buffers several per stream while the
-/// client does not read.
-const CHUNK_BYTES: usize = 64 * 1024;
 
 /// Encoded response with its prefix, in one or more chunks, and its memory reservation.
 pub(crate) struct EncodedResponse {
@@ -100,9 +98,7 @@ impl EncodedResponse {
         info.calls.reset_after(Watchdog::Message, stalled);
 
         LargeMessage {
-            part: self.first,
-            sent: 0,
-            rest: self.rest.into_iter(),
+            chunks: Chunks::new(self.first, self.rest),
             memory,
             info: Rc::clone(info),
             call,
@@ -134,10 +130,7 @@ pub(crate) enum LargeCall {
 
 /// Large message that is being sent. Its memory reservation shrinks as the client reads.
 pub(crate) struct LargeMessage {
-    part: Bytes,
-    /// Bytes of `part` that have been sent.
-    sent: usize,
-    rest: std::vec::IntoIter<Bytes>,
+    chunks: Chunks,
     memory: Rc<SendMemory>,
     info: Rc<ConnectionInfo>,
     call: LargeCall,
@@ -149,41 +142,30 @@ struct SendMemory {
 }
 
 impl LargeMessage {
-    /// Returns the next chunk, or `None` after the last one. Chunks of a larger part are copied, because a slice would keep
-    /// the entire part in memory until the client reads it.
+    /// Returns the next chunk, or `None` after the last one.
     ///
     /// Each chunk of a unary response counts as unread until it has been sent, and waits while the client is over its
     /// limit. Chunks of streams do not, because a client may pause one stream while it reads another.
     pub(crate) async fn next(&mut self) -> Option<FrameBuf> {
-        let rest_bytes = self.part.len() - self.sent;
-        if rest_bytes == 0 {
+        let bytes = self.chunks.next_bytes();
+        if bytes == 0 {
             return None;
         }
 
         let _held: Rc<dyn Any> = match &self.call {
             LargeCall::Unary(open) => {
-                let charge = self.wait_charge(rest_bytes.min(CHUNK_BYTES));
+                let charge = self.wait_charge(bytes);
                 Rc::new((charge.await, open.clone()))
             }
             LargeCall::Stream(held) => Rc::clone(held),
         };
 
-        let rest = self.part.get(self.sent..).unwrap_or_default();
-        let message = if self.part.len() <= CHUNK_BYTES {
-            self.part.clone()
-        } else {
-            Bytes::copy_from_slice(rest.get(..CHUNK_BYTES).unwrap_or(rest))
-        };
-        self.sent += message.len();
+        let (message, freed_bytes) = self.chunks.take();
         let sent_chunks = &self.memory.sent_chunks;
         sent_chunks.set(sent_chunks.get() + 1);
 
-        while self.sent == self.part.len() && !self.part.is_empty() {
-            if let Some(reservation) = &mut *self.memory.reservation.borrow_mut() {
-                reservation.shrink(self.sent);
-            }
-            self.part = self.rest.next().unwrap_or_default();
-            self.sent = 0;
+        if let Some(reservation) = &mut *self.memory.reservation.borrow_mut() {
+            reservation.shrink(freed_bytes);
         }
 
         Some(FrameBuf::Holding { message, _held })

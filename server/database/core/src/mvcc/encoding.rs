@@ -49,26 +49,36 @@ fn put_bytes_field(out: &mut BytesMut, tag: u8, value: &[u8]) {
     }
 }
 
-/// Encodes `kv` into `arena` and returns the encoded bytes.
+/// Returns the encoded bytes of `kv`. They are in `arena` unless they may exceed [`SHARED_PAIR_BYTES_MAX`].
 pub fn encode(arena: &mut BytesMut, kv: &KeyValueRef<'_>) -> Bytes {
     // 60 bytes suffice for all tags and numbers.
     let capacity = kv.key.len() + kv.value.len() + 60;
-    if arena.capacity() < capacity {
-        *arena = BytesMut::with_capacity(capacity.max(ARENA_BYTES));
+    if capacity > SHARED_PAIR_BYTES_MAX {
+        return encode_into(&mut BytesMut::with_capacity(capacity), kv);
     }
 
-    put_bytes_field(arena, KEY, kv.key);
-    put_int_field(arena, CREATE, kv.create_revision);
-    put_int_field(arena, MOD, kv.mod_revision);
-    put_int_field(arena, VERSION, kv.version);
-    put_bytes_field(arena, VALUE, kv.value);
-    put_int_field(arena, LEASE, kv.lease);
-    arena.split().freeze()
+    if arena.capacity() < capacity {
+        *arena = BytesMut::with_capacity(ARENA_BYTES);
+    }
+    encode_into(arena, kv)
+}
+
+fn encode_into(buffer: &mut BytesMut, kv: &KeyValueRef<'_>) -> Bytes {
+    put_bytes_field(buffer, KEY, kv.key);
+    put_int_field(buffer, CREATE, kv.create_revision);
+    put_int_field(buffer, MOD, kv.mod_revision);
+    put_int_field(buffer, VERSION, kv.version);
+    put_bytes_field(buffer, VALUE, kv.value);
+    put_int_field(buffer, LEASE, kv.lease);
+    buffer.split().freeze()
 }
 
 /// Size of the buffers that hold consecutive records, in bytes. Few allocations are needed, and a buffer is freed as a
 /// whole because records are evicted in order.
 pub const ARENA_BYTES: usize = 32 * 1024;
+/// Size of the largest pair that shares a buffer with others. A response can hold a larger one without a copy, because that
+/// keeps no other memory alive.
+pub const SHARED_PAIR_BYTES_MAX: usize = ARENA_BYTES / 8;
 
 /// Returns the key of an encoded pair, empty if the bytes are invalid.
 #[must_use]

@@ -10,6 +10,7 @@ use kvorum_core::Error;
 use kvorum_core::auth::{AuthInfo, required_permissions};
 use kvorum_core::backend::BackendError;
 use kvorum_core::command_result::{CommandResult, DeferredRead, PartialResult, RangeResult};
+use kvorum_core::mvcc::encoding::SHARED_PAIR_BYTES_MAX;
 use kvorum_core::mvcc::range::{
     PAGE_KEYS, RangeRow, decode_pairs, fetch, filter_and_sort, is_unsorted, matches_filters,
     strip_value,
@@ -28,7 +29,7 @@ use crate::state::memory::meter::ResponseMeter;
 use crate::state::memory::pool::{MemoryReservation, REPLY_FREE_BYTES};
 use crate::state::turns::FULL_TURN;
 
-/// Chunk size of a large response. A larger key-value pair gets its own chunk.
+/// Size of the buffers into which a large response copies its small key-value pairs.
 const CHUNK_BYTES: usize = 64 * 1024;
 /// Limits of a batch. It is loaded before its memory is reserved, and may exceed the size by one key-value pair.
 const BATCH_ROWS: usize = 500;
@@ -374,6 +375,15 @@ pub(super) fn field_bytes(kv: &[u8]) -> usize {
     1 + encoded_len_varint(kv.len() as u64) + kv.len()
 }
 
+/// Returns the part of `field_bytes` that is copied into the response. A pair with a buffer of its own is only referenced.
+fn copied_bytes(kv: &[u8]) -> usize {
+    if kv.len() > SHARED_PAIR_BYTES_MAX {
+        field_bytes(kv) - kv.len()
+    } else {
+        field_bytes(kv)
+    }
+}
+
 fn limit_of(request: &pb::RangeRequest) -> usize {
     let limit = usize::try_from(request.limit).ok().filter(|l| *l > 0);
     limit.unwrap_or(usize::MAX)
@@ -482,16 +492,10 @@ impl<'r> RangeEncoder<'r> {
             strip_value(&mut kv);
         }
 
-        // A pair of this size has a buffer of its own, so sharing it keeps no other memory alive.
-        let is_shared = kv.len() > CHUNK_BYTES;
-        let field = field_bytes(&kv);
-        let (needed, capacity) = if is_shared {
-            (field - kv.len(), 0)
-        } else {
-            (field, upcoming_bytes.min(CHUNK_BYTES))
-        };
+        let needed = copied_bytes(&kv);
         if self.current_chunk.capacity() - self.current_chunk.len() < needed {
             self.finish_chunk();
+            let capacity = upcoming_bytes.min(CHUNK_BYTES);
             self.current_chunk = BytesMut::with_capacity(capacity.max(needed));
         }
 
@@ -501,7 +505,7 @@ impl<'r> RangeEncoder<'r> {
             &mut self.current_chunk,
         );
         encode_varint(kv.len() as u64, &mut self.current_chunk);
-        if is_shared {
+        if kv.len() > SHARED_PAIR_BYTES_MAX {
             self.finish_chunk();
             self.chunks.push(kv);
         } else {
@@ -511,17 +515,16 @@ impl<'r> RangeEncoder<'r> {
 
     fn finish_chunk(&mut self) {
         if !self.current_chunk.is_empty() {
-            self.chunks
-                .push(std::mem::take(&mut self.current_chunk).freeze());
+            self.chunks.push(self.current_chunk.split().freeze());
         }
     }
 
     fn encode_all(&mut self, kvs: Vec<Bytes>) {
-        let mut upcoming: usize = kvs.iter().map(|kv| field_bytes(kv)).sum();
+        let mut upcoming: usize = kvs.iter().map(|kv| copied_bytes(kv)).sum();
         for kv in kvs {
-            let field = field_bytes(&kv);
+            let bytes = copied_bytes(&kv);
             self.encode(kv, upcoming);
-            upcoming -= field;
+            upcoming -= bytes;
         }
     }
 

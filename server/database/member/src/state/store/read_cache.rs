@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use foldhash::HashMap;
 use kvorum_core::Revision;
 use kvorum_core::backend::{BackendError, Record, RecordReader, read_up_to};
-use kvorum_core::mvcc::encoding::ARENA_BYTES;
+use kvorum_core::mvcc::encoding::{ARENA_BYTES, SHARED_PAIR_BYTES_MAX};
 use kvorum_host::rw_lock::RwLock;
 
 /// Memory of an entry in the map and in the queue, which are less than half full after they have grown.
@@ -89,7 +89,7 @@ impl Entries {
         }
 
         // The allocator would round each pair up by as much as a quarter, so small ones share buffers.
-        let kv = if len > ARENA_BYTES / 4 {
+        let kv = if len > SHARED_PAIR_BYTES_MAX {
             bytes += len / 4;
             record.kv.clone()
         } else {
