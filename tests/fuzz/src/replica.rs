@@ -233,6 +233,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let body = Some(Body::Forward(ForwardedRequests {
         session: 2,
         floor: 1,
+        term: 0,
         requests: vec![request],
     }));
 

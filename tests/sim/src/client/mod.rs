@@ -207,12 +207,21 @@ impl Simulation {
 
         running.requests += 1;
         let id = request_id(running.boot, 0, running.requests);
+        let request = to_replica_request(RequestId(id), &client_op);
+
+        // An I/O thread can use the replica only while the replica thread is idle.
+        let is_idle = !running.requests.is_multiple_of(4);
+        if is_idle && let Some(response) = running.replica.try_request(request.clone(), now_ms) {
+            let outcome = self.outcome(member, call, response);
+            let latency = within(&mut self.rng, (20, 500));
+            self.queue.after(latency, Event::Reply(call, outcome));
+            return Ok(());
+        }
+
         running.waiters.insert(id, call);
-        running.replica.handle_request(
-            to_replica_request(RequestId(id), &client_op),
-            now_ms,
-            &mut running.out,
-        );
+        running
+            .replica
+            .handle_request(request, now_ms, &mut running.out);
         self.calls.records[call].request = id;
         self.turn_soon(member);
         Ok(())
@@ -617,7 +626,7 @@ fn to_replica_request(id: RequestId, client_op: &ClientOp) -> ReplicaRequest {
             return ReplicaRequest::LeaseTimeToLive(
                 id,
                 LeaseId(*lease),
-                true,
+                id.0.is_multiple_of(3),
                 AuthInfo::internal(),
             );
         }

@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Poll, ready};
+use std::task::Poll;
 
 use futures_util::future::{MaybeDone, maybe_done};
 use kvorum_member::MemberHandle;
@@ -102,10 +102,14 @@ pub(crate) async fn keep_alive(
                 done += usize::from(renewal.as_mut().poll(task).is_ready());
             }
 
-            // Receiving pauses at the first result, or a busy stream would never send.
-            while is_open && done == 0 && renewals.len() < RENEWALS_IN_FLIGHT_MAX {
+            // Receiving pauses once an earlier poll has left a result, or a busy stream would never send.
+            let is_receiving = done == 0;
+            while is_open
+                && is_receiving
+                && renewals.len() < RENEWALS_IN_FLIGHT_MAX
+                && let Poll::Ready(received) = messages.poll_next(task)
+            {
                 // An error is reported after the responses to all earlier requests.
-                let received = ready!(messages.poll_next(task));
                 let request = received.transpose().map(|message| {
                     let message = message?;
                     out.count_received(message.len());
@@ -120,7 +124,7 @@ pub(crate) async fn keep_alive(
                 }
             }
 
-            if done == renewals.len() {
+            if done == renewals.len() && (done > 0 || !is_open) {
                 Poll::Ready(())
             } else {
                 Poll::Pending

@@ -263,7 +263,13 @@ impl RaftNode {
         self.observe_commit(&message);
         self.limit_inflight(&message);
         let message = convert::raft_message(message)?;
-        self.step_with_flow_control(message);
+        if message.msg_type == MessageType::MsgReadIndex
+            && self.leads_majority_with(MemberId(message.from))
+        {
+            self.step_confirmed_read(message);
+        } else {
+            self.step_with_flow_control(message);
+        }
         self.randomize_election_timeout();
         Ok(())
     }
@@ -356,6 +362,23 @@ impl RaftNode {
     #[must_use]
     pub fn has_committed_in_term(&self) -> bool {
         self.raw.raft.state == StateRole::Leader && self.raw.raft.commit_to_current_term()
+    }
+
+    /// Returns `true` if this leader has committed an entry of its term, and no other can be elected without it or `peer`.
+    #[must_use]
+    pub fn leads_majority_with(&self, peer: MemberId) -> bool {
+        let raft = &self.raw.raft;
+        let pair = [raft.id, peer.0].into_iter().collect();
+        self.has_committed_in_term() && !self.is_removed_leader() && raft.prs().has_quorum(&pair)
+    }
+
+    /// Responds to a follower's read without a round of heartbeats. The follower completes the majority itself, because it
+    /// drops the response if it has reached a later term.
+    fn step_confirmed_read(&mut self, request: Message) {
+        // In the library, this option only skips the round. No lease is involved.
+        self.raw.raft.read_only.option = ReadOnlyOption::LeaseBased;
+        self.step_with_flow_control(request);
+        self.raw.raft.read_only.option = ReadOnlyOption::Safe;
     }
 
     /// Returns `true` during a leadership transfer. Raft rejects proposals during that time.

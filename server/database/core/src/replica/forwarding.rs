@@ -13,7 +13,7 @@ use prost::Message as _;
 
 use crate::auth::AuthInfo;
 use crate::error::Error;
-use crate::types::{LeaseId, MemberId, RequestId};
+use crate::types::{LeaseId, MemberId, RequestId, Term};
 
 /// Target size of a message with forwarded requests, in bytes.
 const MESSAGE_BYTES: usize = 512 << 10;
@@ -146,12 +146,17 @@ impl PendingRequests {
         }
     }
 
-    /// Packs requests into messages to the leader.
-    pub(super) fn messages(&self, requests: Vec<(u64, PendingRequest)>) -> Vec<ForwardedRequests> {
+    /// Packs requests into messages to the leader, which name `term` as that of this member.
+    pub(super) fn messages(
+        &self,
+        requests: Vec<(u64, PendingRequest)>,
+        term: Term,
+    ) -> Vec<ForwardedRequests> {
         let floor = self.floor();
         let empty = || ForwardedRequests {
             session: self.session,
             floor,
+            term: term.0,
             requests: Vec::new(),
         };
 

@@ -3,8 +3,8 @@
 //! Deadlines exist only in the leader's memory, and a renewal is not written to the log. Two rules ensure that every
 //! later leader honors an acknowledged renewal:
 //!
-//! 1. A request is decided only after a ReadIndex round. A deposed leader therefore decides nothing, and every later
-//!    leader starts its timers after the request was sent.
+//! 1. A request is decided only if a majority was still in the leader's term after the client sent it. A deposed leader
+//!    therefore decides nothing, and every later leader starts its timers after the request was sent.
 //! 2. A renewal waits until the log has no checkpoint of the lease, applied or proposed, from which a later leader
 //!    would take a shorter TTL.
 
@@ -53,11 +53,13 @@ pub(super) struct LeaderLeases {
 }
 
 impl Replica {
-    /// Accepts a lease request on the leader. It is decided once the leadership is confirmed.
+    /// Accepts a lease request on the leader. It is decided once the leadership is confirmed, which its arrival may
+    /// have done already.
     pub(super) fn accept_lease_request(
         &mut self,
         requester: Requester,
         request: LeaseRequest,
+        is_confirmed: bool,
         now_ms: u64,
         out: &mut ReplicaOutput,
     ) {
@@ -71,8 +73,13 @@ impl Replica {
             self.state_machine.lessor_mut().renew(request.lease, now_ms);
         }
 
-        self.reads
-            .add(ReadWaiter::Lease(requester, Box::new(request)), now_ms);
+        let waiter = ReadWaiter::Lease(requester, Box::new(request));
+        if is_confirmed {
+            self.reads
+                .add_confirmed(waiter, self.node.committed(), now_ms);
+        } else {
+            self.reads.add(waiter, now_ms);
+        }
     }
 
     /// Responds to a lease request whose ReadIndex is applied, or defers it until a pending command for the lease is
@@ -89,22 +96,31 @@ impl Replica {
         if self.confirmed_term.is_none() {
             return;
         }
-        if let Err(error) = self.authorize_lease(&request) {
-            return self.respond_to(requester, Response::Rejected(error.code()), out);
-        }
 
-        let response = match request.kind {
-            LeaseRequestKind::KeepAlive => self.renew(request.lease, now_ms).map(Response::Renewed),
-            LeaseRequestKind::TimeToLive { with_keys } => {
-                let time_to_live = self.time_to_live(&request, with_keys, now_ms);
-                Some(Response::TimeToLive(encode_time_to_live(time_to_live)))
-            }
-        };
-        match response {
+        match self.execute_lease_request(&request, now_ms) {
             Some(response) => self.respond_to(requester, response, out),
             None => {
                 let waiting = self.leases.waiting.entry(request.lease).or_default();
                 waiting.push((requester, request));
+            }
+        }
+    }
+
+    /// Executes a request for which the leadership is confirmed. Returns `None` if it must wait for a command.
+    pub(super) fn execute_lease_request(
+        &mut self,
+        request: &LeaseRequest,
+        now_ms: u64,
+    ) -> Option<Response> {
+        if let Err(error) = self.authorize_lease(request) {
+            return Some(Response::Rejected(error.code()));
+        }
+
+        match request.kind {
+            LeaseRequestKind::KeepAlive => self.renew(request.lease, now_ms).map(Response::Renewed),
+            LeaseRequestKind::TimeToLive { with_keys } => {
+                let time_to_live = self.time_to_live(request, with_keys, now_ms);
+                Some(Response::TimeToLive(encode_time_to_live(time_to_live)))
             }
         }
     }
@@ -332,7 +348,25 @@ fn encode_time_to_live(time_to_live: Option<LeaseTimeToLive>) -> TimeToLiveRespo
     })
 }
 
-pub(super) fn decode_time_to_live(time_to_live: TimeToLiveResponse) -> Option<LeaseTimeToLive> {
+/// Converts the leader's response to a request without a log entry. `kind` is `None` unless it was a lease request.
+pub(super) fn to_replica_response(
+    response: Response,
+    kind: Option<LeaseRequestKind>,
+) -> ReplicaResponse {
+    match (response, kind) {
+        (Response::Renewed(ttl), Some(LeaseRequestKind::KeepAlive)) => {
+            ReplicaResponse::Renewed(ttl)
+        }
+        (Response::TimeToLive(ttl), Some(LeaseRequestKind::TimeToLive { .. })) => {
+            ReplicaResponse::LeaseTimeToLive(decode_time_to_live(ttl))
+        }
+        (Response::Rejected(code), _) => ReplicaResponse::Rejected(Error::from_code(code)),
+        // The response of a faulty leader does not fit the request, whose outcome is therefore unknown.
+        _ => ReplicaResponse::Rejected(Error::Timeout),
+    }
+}
+
+fn decode_time_to_live(time_to_live: TimeToLiveResponse) -> Option<LeaseTimeToLive> {
     time_to_live.known.then(|| LeaseTimeToLive {
         remaining_s: time_to_live.remaining_s,
         granted_s: time_to_live.granted_s,

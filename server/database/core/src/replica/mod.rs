@@ -25,6 +25,7 @@ mod read_index;
 mod request;
 mod silence;
 mod slow_disk;
+mod sole_voter;
 mod stalled_leader;
 mod timeouts;
 mod upgrade;
@@ -47,6 +48,7 @@ pub use request::{ReplicaRequest, ReplicaResponse};
 pub use upgrade::UpgradeOptions;
 
 use crate::error::Error;
+use crate::feature_level::FeatureLevel;
 use crate::lease::LeaseKeys;
 use crate::mutants::{self, Mutant};
 use crate::raft_log::{Entry, LogBatch, LogRead, LogRetention};
@@ -696,7 +698,12 @@ impl Replica {
         } else if self.pending_requests.has_unsent() && self.can_reach_leader() {
             let to = MemberId(self.leadership.leader);
             let requests = self.pending_requests.take_unsent(now_ms);
-            for forward in self.pending_requests.messages(requests) {
+            let term = if self.state_machine.feature_level().level >= FeatureLevel::V0_6 {
+                self.node.leadership().term
+            } else {
+                Term(0)
+            };
+            for forward in self.pending_requests.messages(requests, term) {
                 out.messages.push(peer_messages::forward(to, forward));
             }
         }

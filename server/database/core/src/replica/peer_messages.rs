@@ -10,11 +10,10 @@ use kvorum_proto::kvorumpb::{
 use super::Replica;
 use super::corruption_check::CorruptionCheckResult;
 use super::forwarding::{LeaseRequest, LeaseRequestKind, PendingRequest, Requester};
-use super::lease_requests::decode_time_to_live;
+use super::lease_requests::to_replica_response;
 use super::output::{
     Divergence, OutgoingMessage, PeerChannel, ReplicaOutput, SnapshotRequest, StoreAccess,
 };
-use super::request::ReplicaResponse;
 use crate::auth::AuthInfo;
 use crate::backend::StateSummary;
 use crate::error::Error;
@@ -256,10 +255,14 @@ impl Replica {
             return;
         }
 
+        // The sender was still in this term after its clients had sent their requests.
+        let is_confirmed =
+            forward.term == self.node.leadership().term.0 && self.node.leads_majority_with(from);
+
         for forwarded in forward.requests {
             let requester = Requester::Peer(from, forward.session, forwarded.sequence);
             if self.leadership.is_leader {
-                self.receive_request(requester, forwarded, now_ms, out);
+                self.receive_request(requester, forwarded, is_confirmed, now_ms, out);
             } else if let Some(Request::Change(_)) = forwarded.request {
                 // A membership change is retried only after an explicit rejection.
                 self.respond_to(requester, Response::Rejected(Error::NotLeader.code()), out);
@@ -271,6 +274,7 @@ impl Replica {
         &mut self,
         requester: Requester,
         forwarded: ForwardedRequest,
+        is_confirmed: bool,
         now_ms: u64,
         out: &mut ReplicaOutput,
     ) {
@@ -304,7 +308,7 @@ impl Replica {
             kind,
             caller: AuthInfo::from_wire(forwarded.caller.as_ref()),
         };
-        self.accept_lease_request(requester, request, now_ms, out);
+        self.accept_lease_request(requester, request, is_confirmed, now_ms, out);
     }
 
     /// Decodes a forwarded command. Returns `None` unless it has a proposal ID and this build can apply it.
@@ -375,17 +379,7 @@ impl Replica {
             PendingRequest::Lease(_, request) => Some(request.kind),
             _ => None,
         };
-        let reply = match (response, lease_request) {
-            (Response::Renewed(ttl), Some(LeaseRequestKind::KeepAlive)) => {
-                ReplicaResponse::Renewed(ttl)
-            }
-            (Response::TimeToLive(ttl), Some(LeaseRequestKind::TimeToLive { .. })) => {
-                ReplicaResponse::LeaseTimeToLive(decode_time_to_live(ttl))
-            }
-            (Response::Rejected(code), _) => ReplicaResponse::Rejected(Error::from_code(code)),
-            // The response of a faulty leader does not fit the request, whose outcome is therefore unknown.
-            _ => ReplicaResponse::Rejected(Error::Timeout),
-        };
+        let reply = to_replica_response(response, lease_request);
         out.responses.push((pending.id(), reply));
     }
 
@@ -466,7 +460,8 @@ impl Replica {
                     self.queue_change(Requester::Local(sequence), change, now_ms);
                 }
                 PendingRequest::Lease(_, request) => {
-                    self.accept_lease_request(Requester::Local(sequence), request, now_ms, out);
+                    let requester = Requester::Local(sequence);
+                    self.accept_lease_request(requester, request, false, now_ms, out);
                 }
             }
         }

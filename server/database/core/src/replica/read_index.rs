@@ -1,4 +1,5 @@
 //! Linearizable reads: one round of heartbeats confirms the leader for all pending reads. (Raft thesis, 6.4)
+//! `server/decisions/confirming-leadership.md` says when no round is needed.
 //!
 //! The context of a round consists of member, session and counter, and is never reused: raft-rs 0.7 may confirm a read
 //! with the responses to an older one that had the same context (etcd #20418).
@@ -75,6 +76,15 @@ impl ReadIndexQueue {
             waiter,
             since_ms: now_ms,
         });
+    }
+
+    /// Adds a read that needs no round. It can be served once `index` is applied.
+    pub(super) fn add_confirmed(&mut self, waiter: ReadWaiter, index: Index, now_ms: u64) {
+        let read = PendingRead {
+            waiter,
+            since_ms: now_ms,
+        };
+        self.confirmed.push_back((index, vec![read]));
     }
 
     /// Returns `true` if `start_round` would start a round.

@@ -53,6 +53,7 @@ impl MemberHandle {
             return;
         }
 
+        self.telemetry().metrics().leases.renewed.inc();
         let at_ms = self.shared.clock.now_ms();
         let renewal = Renewal {
             client: client.clone(),

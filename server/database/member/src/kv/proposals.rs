@@ -6,7 +6,7 @@ use std::time::Instant;
 use kvorum_core::auth::{AuthInfo, RequiredPermission, required_permissions};
 use kvorum_core::command_result::CommandResult;
 use kvorum_core::mvcc::{txn, validate};
-use kvorum_core::{Error, LeaseId};
+use kvorum_core::{Error, LeaseId, RequestId};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::Command;
 use kvorum_proto::kvorumpb::Requester;
@@ -292,7 +292,7 @@ impl MemberHandle {
         // As in etcd, the header is from before the renewal.
         let header = Some(self.header(0));
         let keep_alive = |id| ReplicaRequest::KeepAlive(id, LeaseId(request.id), caller.clone());
-        let ttl = match self.call_replica(keep_alive).await? {
+        let ttl = match self.call_lessor(keep_alive).await? {
             ReplicaResponse::Renewed(ttl) => ttl,
             ReplicaResponse::Rejected(error) => return Err(error),
             _ => mismatched_response(),
@@ -318,8 +318,9 @@ impl MemberHandle {
     ) -> Result<pb::LeaseTimeToLiveResponse, Error> {
         let query = move |handle: Self, caller: AuthInfo| async move {
             let lease = LeaseId(request.id);
-            let query = |id| ReplicaRequest::LeaseTimeToLive(id, lease, request.keys, caller);
-            handle.call_replica(query).await
+            let query =
+                |id| ReplicaRequest::LeaseTimeToLive(id, lease, request.keys, caller.clone());
+            handle.call_lessor(query).await
         };
         // The replica thread copies the keys, of which there may be any number.
         let response = if request.keys && !caller.is_internal() {
@@ -460,10 +461,26 @@ impl MemberHandle {
         }
     }
 
+    /// Like `call_replica`, for a lease request, which a sole voter can usually serve on this thread.
+    async fn call_lessor(
+        &self,
+        build: impl Fn(RequestId) -> ReplicaRequest,
+    ) -> Result<ReplicaResponse, Error> {
+        let shared = &self.shared;
+        if shared.is_sole_authority() {
+            let request = build(RequestId(0));
+            if let Some(response) = shared.idle_replica.try_request(request, &shared.clock) {
+                return Ok(response);
+            }
+        }
+
+        self.call_replica(build).await
+    }
+
     /// Sends a request to the replica and waits for its response.
     pub(crate) async fn call_replica(
         &self,
-        build: impl FnOnce(kvorum_core::RequestId) -> ReplicaRequest,
+        build: impl FnOnce(RequestId) -> ReplicaRequest,
     ) -> Result<ReplicaResponse, Error> {
         if self.shared.is_stopping() {
             return Err(Error::Stopped);

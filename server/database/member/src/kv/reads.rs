@@ -1,7 +1,6 @@
 //! Range requests, executed on the caller's thread over the shared store, one page at a time.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use kvorum_core::Error;
@@ -26,13 +25,7 @@ impl MemberHandle {
     /// credentials are no longer accepted.
     pub async fn read_barrier(&self) -> Result<(), Error> {
         // The only voter acknowledges writes after applying them, so its state is always current.
-        if self
-            .shared
-            .published
-            .skips_read_index
-            .load(Ordering::SeqCst)
-            && !self.shared.is_stopping()
-        {
+        if self.shared.is_sole_authority() {
             return Admission::confirm(self);
         }
 

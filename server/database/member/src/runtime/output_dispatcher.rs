@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use kvorum_core::auth::{AuthEvent, AuthStore};
 use kvorum_core::command_result::CommandResult;
-use kvorum_core::replica::{ApplyObserver, ReplicaOutput, ReplicaResponse};
+use kvorum_core::replica::{ApplyObserver, ReplicaOutput};
 use kvorum_core::{ApplyResult, StateMachine};
 use kvorum_proto::kvorumpb::command::Op;
 use kvorum_proto::kvorumpb::{AuditEvent, Command};
@@ -108,12 +108,7 @@ impl OutputDispatcher {
     /// Delivers the output of one pass. Each I/O thread gets its events and responses at once.
     pub(crate) fn deliver(&mut self, out: &mut ReplicaOutput) {
         let batch = (out.events.last > 0).then(|| Arc::new(std::mem::take(&mut out.events)));
-        let renewed = &self.shared.telemetry.metrics().leases.renewed;
-        let responses = out.responses.drain(..).inspect(|(_, response)| {
-            if matches!(response, ReplicaResponse::Renewed(1..)) {
-                renewed.inc();
-            }
-        });
+        let responses = out.responses.drain(..);
         self.shared
             .io_threads
             .deliver(responses, batch.as_ref(), &mut self.responses);

@@ -39,7 +39,7 @@ const YIELD_AFTER: Duration = Duration::from_millis(1);
 
 pub(crate) struct ReplicaThread {
     shared: Arc<MemberState>,
-    replica: Replica,
+    replica: Box<Replica>,
     out: ReplicaOutput,
     dispatcher: OutputDispatcher,
     observer: ApplyMetricsObserver,
@@ -81,7 +81,7 @@ impl ReplicaThread {
             observer: ApplyMetricsObserver::new(shared.clone()),
             timeline: CommitTimeline::default(),
             shared,
-            replica,
+            replica: Box::new(replica),
             out,
             in_flight: 0,
             flush_requested: false,
@@ -141,9 +141,11 @@ impl ReplicaThread {
                 tokio::task::yield_now().await;
             }
 
+            self.shared.idle_replica.lend(self.replica);
             let receiving = received.recv_many(&mut inputs, usize::MAX);
             // A timeout means that the next tick is due.
             let _ = tokio::time::timeout(pause, receiving).await;
+            self.replica = self.shared.idle_replica.take_back();
         }
 
         // The stop is queued behind the last batches, so the log thread still syncs them.
@@ -331,6 +333,12 @@ impl ReplicaThread {
             && let Some(staged) = self.staged.take()
         {
             self.shared.store_thread.push(StoreInput::Install(staged));
+        }
+
+        // Reads must stop relying on the local state before a message lets another member get ahead of it.
+        if !self.replica.is_sole_authority() {
+            let is_sole_authority = &self.shared.published.is_sole_authority;
+            is_sole_authority.store(false, Ordering::SeqCst);
         }
 
         // The log write starts before the messages are sent, so that the disk and the network work in parallel. The
@@ -620,11 +628,9 @@ impl ReplicaThread {
             .disk_waiting_ms
             .store(waiting_ms, Ordering::Relaxed);
 
-        // A sole voter cannot have been deposed, so its applied state is current without a round of heartbeats.
-        let can_skip_read_index = replica.is_ready_leader() && replica.node().is_sole_voter();
         published
-            .skips_read_index
-            .store(can_skip_read_index, Ordering::SeqCst);
+            .is_sole_authority
+            .store(replica.is_sole_authority(), Ordering::SeqCst);
 
         // A learner rejects watches and leases with an error on which clients give up, whereas they avoid a member that is
         // not ready. One that is about to vote therefore stays unready until then.

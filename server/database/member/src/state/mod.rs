@@ -6,6 +6,7 @@ pub(crate) mod auth;
 mod batch_queue;
 pub(crate) mod console_query;
 pub(crate) mod disk_gate;
+mod idle_replica;
 pub(crate) mod inputs;
 pub(crate) mod io_threads;
 mod keys;
@@ -48,6 +49,7 @@ use auth::shared_store::SharedAuthStore;
 use batch_queue::BatchQueue;
 use console_query::ConsoleQuery;
 use disk_gate::{DiskGate, DiskPressure, PeerDisks, SnapshotFailure};
+use idle_replica::IdleReplica;
 use inputs::{ReplicaInput, StoreInput};
 use io_threads::IoThreads;
 use keys::MemberKeys;
@@ -91,6 +93,7 @@ pub(crate) struct MemberState {
     pub(crate) keys: MemberKeys,
 
     replica: mpsc::UnboundedSender<ReplicaInput>,
+    pub(crate) idle_replica: IdleReplica,
     pub(crate) store_thread: BatchQueue<StoreInput>,
     pub(crate) io_threads: IoThreads,
     pub(crate) console_queries: RequestQueue<ConsoleQuery>,
@@ -138,6 +141,7 @@ impl MemberState {
             authentication: Authenticator::new(&options.auth),
             keys: MemberKeys::default(),
             replica,
+            idle_replica: IdleReplica::default(),
             store_thread: BatchQueue::default(),
             io_threads: IoThreads::new(run_id, options.unflushed_bytes_max),
             console_queries: RequestQueue::default(),
@@ -145,6 +149,11 @@ impl MemberState {
             options,
         };
         (state, inputs)
+    }
+
+    /// Returns `true` if this member is running, and needs no other to confirm that its state is current.
+    pub(crate) fn is_sole_authority(&self) -> bool {
+        self.published.is_sole_authority.load(Ordering::SeqCst) && !self.is_stopping()
     }
 
     pub(crate) fn lease_count(&self) -> usize {

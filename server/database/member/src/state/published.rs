@@ -14,8 +14,8 @@ pub(crate) struct PublishedStatus {
     pub(crate) last_term: AtomicU64,
     pub(crate) leases: AtomicU64,
     pub(crate) pending: AtomicU64,
-    /// Whether this member is the leader and the only voter, so that reads need no read index.
-    pub(crate) skips_read_index: AtomicBool,
+    /// Whether this member is the only voter and its state is current, so that reads need no read index.
+    pub(crate) is_sole_authority: AtomicBool,
     pub(crate) nospace: AtomicBool,
     /// Passes of the replica thread, for a watchdog.
     pub(crate) replica_passes: AtomicU64,

@@ -80,6 +80,10 @@ pub(super) struct Cluster {
     pub(super) duplicate_forwards: bool,
     /// Drops leadership transfer messages.
     pub(super) drop_transfers: bool,
+    /// Drops the responses to heartbeats, so that no round confirms a leader.
+    pub(super) drop_heartbeat_responses: bool,
+    /// Number of messages in which a leader has responded to forwarded requests.
+    pub(super) forwarded_responses: usize,
 }
 
 /// Member list of a new cluster.
@@ -200,6 +204,8 @@ impl Cluster {
             next_id: 0,
             duplicate_forwards: false,
             drop_transfers: false,
+            drop_heartbeat_responses: false,
+            forwarded_responses: 0,
         }
     }
 
@@ -299,6 +305,17 @@ impl Cluster {
             return;
         }
 
+        let response = raft::eraftpb::MessageType::MsgHeartbeatResponse as i32;
+        if self.drop_heartbeat_responses
+            && matches!(&outgoing.message.body, Some(Body::Raft(m)) if m.kind == response)
+        {
+            return;
+        }
+
+        if matches!(outgoing.message.body, Some(Body::Responses(_))) {
+            self.forwarded_responses += 1;
+        }
+
         let twice =
             self.duplicate_forwards && matches!(outgoing.message.body, Some(Body::Forward(_)));
         let Some(m) = self.members.get_mut(&outgoing.to.0).filter(|m| !m.removed) else {
@@ -395,6 +412,16 @@ impl Cluster {
             .handle_request(request(id), self.now_ms, &mut m.out);
         self.run_until_idle();
         id
+    }
+
+    /// Tries a renewal in one step, without advancing any member. Returns the TTL.
+    pub(super) fn try_keep_alive(&mut self, member: u64, lease: LeaseId) -> Option<i64> {
+        let request = ReplicaRequest::KeepAlive(RequestId(0), lease, AuthInfo::internal());
+        let m = self.members.get_mut(&member).expect("member exists");
+        match m.replica.try_request(request, self.now_ms)? {
+            ReplicaResponse::Renewed(ttl_s) => Some(ttl_s),
+            other => panic!("{other:?}"),
+        }
     }
 
     fn propose(&mut self, member: u64, op: Op) -> RequestId {

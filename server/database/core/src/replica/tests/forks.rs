@@ -5,7 +5,7 @@ use raft::eraftpb::MessageType;
 
 use super::super::peer_messages::message;
 use super::cluster::{Cluster, TICK_MS};
-use crate::types::MemberId;
+use crate::types::{LeaseId, MemberId};
 
 const PEER: MemberId = MemberId(2);
 /// Number of ticks for which the member waits for its peers.
@@ -39,6 +39,7 @@ fn assert_serves_nothing(contact: impl Fn(&mut Cluster)) {
             assert_eq!(cluster.output(1).forked_from, Some(PEER), "{case}");
             assert!(!cluster.replica(1).is_ready_leader(), "{case}");
             assert!(!cluster.replica(1).has_caught_up(), "{case}");
+            assert_eq!(cluster.try_keep_alive(1, LeaseId(7)), None, "{case}");
         }
     }
 }

@@ -3,6 +3,7 @@
 mod arbiter;
 mod auth;
 mod cluster;
+mod confirmation;
 mod failover;
 mod forks;
 mod lease_owners;
@@ -21,7 +22,7 @@ use super::peer_messages::message;
 use super::{ReplicaRequest, ReplicaResponse};
 use crate::command_result::CommandResult;
 use crate::error::Error;
-use crate::types::{LeaseId, MemberId};
+use crate::types::{LeaseId, MemberId, Term};
 use cluster::Cluster;
 
 #[test]
@@ -238,7 +239,7 @@ fn write_whose_result_was_missed_times_out() {
         op: Some(Op::Put(PutRequest::new("k", "v"))),
         ..Command::default()
     };
-    for forward in requests.messages(vec![(sequence, PendingRequest::Command(command))]) {
+    for forward in requests.messages(vec![(sequence, PendingRequest::Command(command))], Term(0)) {
         cluster.receive(leader, MemberId(follower), message(Body::Forward(forward)));
     }
     cluster.ticks(3);

@@ -31,6 +31,7 @@ fn forwarded_put(sequence: u64) -> Body {
     Body::Forward(ForwardedRequests {
         session: 1,
         floor: 1,
+        term: 0,
         requests: vec![ForwardedRequest {
             sequence,
             request: Some(forwarded_request::Request::Propose(

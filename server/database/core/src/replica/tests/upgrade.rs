@@ -262,6 +262,7 @@ fn leader_does_not_propose_unknown_command() {
         let forward = Body::Forward(ForwardedRequests {
             session: 1,
             floor: 1,
+            term: 0,
             requests: vec![request],
         });
         cluster.receive(
