@@ -3,7 +3,7 @@
 //! - [`member::Member`] is one kvorum or etcd: its files, ports, flags, process and clients. Start there.
 //! - [`cluster::Cluster`] is several of them, optionally with [`proxy`] faults on their links.
 //! - [`network`] provides hosts with their own addresses, and [`cli`] runs commands on them.
-//! - [`rpc`], [`tls`] and [`http`] are the clients.
+//! - [`rpc`], [`tls`] and [`http`] are the clients, [`browser`] runs scripts in Chromium, and [`s3_server`] is a backup target.
 //! - Tests poll with [`until`], find etcd with [`mod@reference`], and report missing tools with [`skip`].
 //! - [`kvorum_test_support`] has the size and the seed of a run.
 //!
@@ -22,6 +22,7 @@
 //! ```
 
 pub mod backup;
+pub mod browser;
 pub mod cgroup;
 pub mod cleanup;
 pub mod cli;
@@ -35,6 +36,7 @@ pub mod proxy;
 pub mod reference;
 pub mod requests;
 pub mod rpc;
+pub mod s3_server;
 pub mod skip;
 pub mod tls;
 pub mod until;

@@ -11,9 +11,8 @@ use std::time::{Duration, Instant};
 use kvorum_tests::cli::{Host, output, succeeded, text};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
+use kvorum_tests::s3_server::{S3Server, error};
 use kvorum_tests::until::until;
-
-use crate::support::s3_server::{S3Server, error};
 
 const BUCKET: &str = "s3://b/backups";
 

@@ -7,7 +7,6 @@ pub(crate) mod encodings;
 pub(crate) mod faketime;
 pub(crate) mod files;
 pub(crate) mod name_server;
-pub(crate) mod s3_server;
 
 /// Removes the padding from the lines of a table, so that cells are separated by one space.
 pub(crate) fn single_spaced(table: &str) -> String {

@@ -5,40 +5,43 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread;
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
 /// A status and a body.
-pub(crate) type Response = (u16, Vec<u8>);
+pub type Response = (u16, Vec<u8>);
 type Intercept = Box<dyn FnMut(&Request) -> Option<Response> + Send>;
 
-pub(crate) struct Request {
-    pub(crate) method: String,
-    pub(crate) key: String,
-    pub(crate) query: BTreeMap<String, String>,
-    pub(crate) headers: BTreeMap<String, String>,
+pub struct Request {
+    pub method: String,
+    pub key: String,
+    pub query: BTreeMap<String, String>,
+    pub headers: BTreeMap<String, String>,
     body: Vec<u8>,
 }
 
 #[derive(Default)]
-pub(crate) struct Bucket {
+pub struct Bucket {
     /// Contents by key. Listings have the keys as they are here, so a test must escape them for XML.
-    pub(crate) objects: BTreeMap<String, Vec<u8>>,
+    pub objects: BTreeMap<String, Vec<u8>>,
     /// The parts of each open upload.
-    pub(crate) uploads: BTreeMap<String, BTreeMap<u32, Vec<u8>>>,
-    pub(crate) connections: usize,
-    pub(crate) requests: usize,
+    pub uploads: BTreeMap<String, BTreeMap<u32, Vec<u8>>>,
+    pub connections: usize,
+    pub requests: usize,
+    /// Delay of each response. A new connection takes two more, as TCP and TLS would.
+    pub round_trip: Duration,
     intercept: Option<Intercept>,
 }
 
 /// Runs until the process exits.
-pub(crate) struct S3Server {
+pub struct S3Server {
     url: String,
     bucket: Arc<Mutex<Bucket>>,
 }
 
 impl S3Server {
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let url = format!("http://{}", listener.local_addr().expect("bound"));
         let bucket = Arc::<Mutex<Bucket>>::default();
@@ -55,7 +58,7 @@ impl S3Server {
     }
 
     /// Returns the variables that lead kvorum to this server.
-    pub(crate) fn environment(&self) -> [(&str, &str); 3] {
+    pub fn environment(&self) -> [(&str, &str); 3] {
         [
             ("AWS_ENDPOINT_URL", self.url.as_str()),
             ("AWS_ACCESS_KEY_ID", "id"),
@@ -63,28 +66,32 @@ impl S3Server {
         ]
     }
 
-    pub(crate) fn bucket(&self) -> MutexGuard<'_, Bucket> {
+    pub fn bucket(&self) -> MutexGuard<'_, Bucket> {
         self.bucket.lock()
     }
 
     /// From now on, the bucket gets only the requests for which `respond` returns `None`.
-    pub(crate) fn intercept(
-        &self,
-        respond: impl FnMut(&Request) -> Option<Response> + Send + 'static,
-    ) {
+    pub fn intercept(&self, respond: impl FnMut(&Request) -> Option<Response> + Send + 'static) {
         self.bucket().intercept = Some(Box::new(respond));
     }
 }
 
-pub(crate) fn error(status: u16, code: &str, message: &str) -> Response {
+pub fn error(status: u16, code: &str, message: &str) -> Response {
     let body = format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>");
     (status, body.into_bytes())
 }
 
 fn serve(mut socket: &TcpStream, bucket: &Mutex<Bucket>) -> Option<()> {
+    let wait_round_trips = |count: u32| {
+        let round_trip = bucket.lock().round_trip;
+        thread::sleep(count * round_trip);
+    };
+    wait_round_trips(2);
+
     let mut reader = BufReader::new(socket);
     loop {
         let request = read_request(&mut reader)?;
+        wait_round_trips(1);
         let (status, body) = bucket.lock().respond(&request);
 
         let head = format!(
