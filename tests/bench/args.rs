@@ -104,6 +104,18 @@ pub(crate) struct Args {
     /// Measure failover, restarts, listings and large stores instead; requires root
     #[arg(long, group = "suite")]
     pub(crate) everyday: bool,
+    /// Time every feature through every interface instead, with --keys [default: 300000] and a tenth of them
+    #[arg(long, group = "suite", conflicts_with = "scenarios")]
+    pub(crate) sweep: bool,
+    /// With --sweep: only the rows whose names contain one of these texts, such as `keys:` for a group, or `snapshot`
+    #[arg(
+        long,
+        value_delimiter = ',',
+        requires = "sweep",
+        conflicts_with = "results",
+        value_name = "TEXTS"
+    )]
+    pub(crate) rows: Vec<String>,
     /// With --edge or --everyday: scenarios to run [default: those of that flag]
     #[arg(long, value_delimiter = ',', requires = "suite")]
     pub(crate) scenarios: Vec<Scenario>,

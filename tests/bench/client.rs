@@ -101,6 +101,13 @@ impl Client {
         Ok(pairs)
     }
 
+    pub(crate) async fn delete_range(
+        &mut self,
+        request: pb::DeleteRangeRequest,
+    ) -> Result<pb::DeleteRangeResponse> {
+        self.unary("/etcdserverpb.KV/DeleteRange", request).await
+    }
+
     pub(crate) async fn txn(&mut self, request: pb::TxnRequest) -> Result<pb::TxnResponse> {
         self.unary("/etcdserverpb.KV/Txn", request).await
     }
@@ -127,6 +134,11 @@ impl Client {
     pub(crate) async fn lease_grant(&mut self, ttl: i64) -> Result<pb::LeaseGrantResponse> {
         let request = pb::LeaseGrantRequest { ttl, id: 0 };
         self.unary("/etcdserverpb.Lease/LeaseGrant", request).await
+    }
+
+    pub(crate) async fn lease_revoke(&mut self, id: i64) -> Result<pb::LeaseRevokeResponse> {
+        let request = pb::LeaseRevokeRequest { id };
+        self.unary("/etcdserverpb.Lease/LeaseRevoke", request).await
     }
 
     pub(crate) async fn lease_keep_alive(

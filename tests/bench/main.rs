@@ -1,8 +1,8 @@
 //! `kvorum-bench`: load on any etcd v3 endpoint, or on etcd and kvorum side by side.
 //!
 //! Start at `side_by_side`, which runs the rounds, and `measure`, which runs one workload. The workloads are in
-//! `unary`, `watch` and `lease`; `load` schedules their clients. `edge` has the scenarios for small hardware.
-//! `recorded` stores results, and generates the documentation's tables and charts from them.
+//! `unary`, `watch` and `lease`; `load` schedules their clients. `edge` has the scenarios for small hardware, and
+//! `sweep` times every feature. `recorded` stores results, and generates the documentation's tables and charts from them.
 #![allow(clippy::print_stdout, reason = "the report goes to standard output")]
 
 mod args;
@@ -23,6 +23,7 @@ mod response;
 mod server;
 mod side_by_side;
 mod summary;
+mod sweep;
 mod targets;
 mod test_certificates;
 mod two_builds;
@@ -87,6 +88,13 @@ fn main() -> Result<()> {
         return run_edge(&args, &binaries, &servers);
     }
 
+    if args.sweep {
+        let results = sweep::run(&args, &binaries)?;
+        show_markdown(&args, &servers, &sweep::legend(&args), &results.table())?;
+        results.ensure_complete()?;
+        return recorded::record(&args, host(), servers, results.values());
+    }
+
     if args.footprint {
         let metrics = footprint::run(&args, &binaries)?;
         let header = header(&args, servers);
@@ -116,25 +124,26 @@ fn main() -> Result<()> {
 /// Runs the edge scenarios and prints their table as Markdown. Fails if a scenario failed, but not for a missed goal.
 fn run_edge(args: &Args, binaries: &[ServerBinary], servers: &[String]) -> Result<()> {
     let results = edge::run(args, binaries)?;
+    show_markdown(args, servers, &edge::legend(args), &results.table())?;
 
+    results.ensure_complete()?;
+    recorded::record(args, host(), servers.to_vec(), results.values())
+}
+
+fn show_markdown(args: &Args, servers: &[String], legend: &[String], table: &Table) -> Result<()> {
     let mut preamble = vec![
         format!("Command: `{}`", command_line()),
         format!("Host: {}", host()),
         format!("Servers: {}", servers.join(", ")),
     ];
-    preamble.extend(edge::legend(args));
-    let text = format!(
-        "{}\n\n{}",
-        preamble.join("\\\n"),
-        results.table().markdown()
-    );
+    preamble.extend_from_slice(legend);
+
+    let text = format!("{}\n\n{}", preamble.join("\\\n"), table.markdown());
     println!("{text}");
     if let Some(path) = &args.markdown {
         write(path, &text)?;
     }
-
-    results.ensure_complete()?;
-    recorded::record(args, host(), servers.to_vec(), results.values())
+    Ok(())
 }
 
 fn name(binary: &ServerBinary) -> String {

@@ -139,6 +139,17 @@ fn bench(repo: &Workspace, arguments: &[String]) -> Result<()> {
     execute(&mut repo.cargo(&build))?;
     let mut bench = Command::new(repo.artifact("release/kvorum-bench"));
 
+    if has_any(&["--sweep"]) {
+        let tools = [
+            install::Tool::debian("/usr/bin/time", "time"),
+            install::Tool::debian("chromium", "chromium"),
+            install::Tool::debian("curl", "curl"),
+            install::NODE,
+            install::NPM,
+        ];
+        install::optional(repo, &tools);
+    }
+
     if needs_servers && !has_any(&["--etcd"]) {
         install::required(repo, &[install::GO])?;
         bench.arg("--etcd").arg(install::etcd(repo)?);

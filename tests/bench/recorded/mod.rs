@@ -40,6 +40,15 @@ const WORKLOAD_METRICS: [&str; 7] = [
     "RSS, MiB",
 ];
 
+/// The metrics of a row of the sweep. Its values are named `ROW: METRIC`.
+pub(crate) const SWEEP_METRICS: [&str; 5] = [
+    "Time, ms",
+    "CPU, ms",
+    "Command, MiB",
+    "Server, MiB",
+    "Growth",
+];
+
 /// The kind of a run. The file holds the latest run of each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -57,6 +66,7 @@ pub(crate) enum Kind {
     /// The scenarios for large values and resuming watchers, which run only by name.
     Bulk,
     Scale,
+    Sweep,
 }
 
 impl Kind {
@@ -68,6 +78,7 @@ impl Kind {
 
     pub(crate) fn of(args: &Args) -> Result<Self> {
         Ok(match (args.members, args.tls) {
+            _ if args.sweep => Self::Sweep,
             _ if args.scenarios == [Scenario::Scale] => Self::Scale,
             _ if args.scenarios
                 == [Scenario::DefaultSetup, Scenario::Renewals, Scenario::Floor] =>

@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, bail};
 
 use super::{
     Kind::{self, Edge, Everyday, Footprint, OneMember, Scale, ThreeMembers, Tls},
-    Run, Runs, Value, WORKLOAD_METRICS, chart, number, read, write,
+    Run, Runs, SWEEP_METRICS, Value, WORKLOAD_METRICS, chart, number, read, write,
 };
 use crate::summary::Ratio;
 
@@ -142,13 +142,13 @@ fn block(name: &str, runs: &Runs) -> Result<String> {
         "bulk" => all_values(Kind::Bulk),
         "edge" => all_values(Edge),
         "edge-load" => all_values(Kind::EdgeLoad),
-        "everyday" if runs.0.contains_key(&Everyday) => all_values(Everyday),
-        "scale" if runs.0.contains_key(&Scale) => {
+        "everyday" => all_values(Everyday),
+        "scale" => {
             let values = runs.run(Scale)?.values.iter();
             let rows = values.map(|value| vec![value.name.clone(), number(value.kvorum)]);
             Ok(table(&["Metric", "kvorum"], rows))
         }
-        "everyday" | "scale" => Ok("No results are recorded yet.\n".to_owned()),
+        "sweep" => Ok(sweep(runs.run(Kind::Sweep)?)),
         "commands" => Ok(commands(runs)),
         _ => bail!("unknown block {name:?}"),
     }
@@ -169,13 +169,16 @@ fn summary(runs: &Runs) -> Result<String> {
         text += &format!("|{label}|{setup}|{etcd}|{tuned_etcd}|{kvorum}|\n");
     }
 
-    let values = runs.0.values().flat_map(|run| &run.values);
+    // The text names one version of each server, so it counts only their runs.
+    let cost = runs.run(Kind::Cost)?;
+    let same_servers = runs.0.values().filter(|run| run.servers == cost.servers);
+    let values = same_servers.flat_map(|run| &run.values);
     let compared: Vec<_> = values.filter(|value| value.etcd.is_some()).collect();
     Ok(format!(
         "{text}\n† kvorum is worse than etcd here, as it is in {} of the {} values that were compared.\n{}.\n",
         compared.iter().filter(|value| value.is_lost()).count(),
         compared.len(),
-        provenance(runs.run(Kind::Cost)?),
+        provenance(cost),
     ))
 }
 
@@ -223,6 +226,30 @@ fn workloads(runs: &Runs) -> Result<String> {
         "Workload", "etcd/s", "kvorum/s", "Rate", "p50", "p99", "p99.9", "CPU", "Written", "RSS",
     ];
     Ok(table(&header, rows))
+}
+
+/// One row per feature, with etcd's values in parentheses.
+fn sweep(run: &Run) -> String {
+    fn feature(value: &Value) -> &str {
+        value.name.rsplit_once(": ").map_or("", |parts| parts.0)
+    }
+
+    let features = run
+        .values
+        .chunk_by(|one, next| feature(one) == feature(next));
+    let rows = features.map(|values| {
+        let cells = SWEEP_METRICS.map(|metric| {
+            let Some(value) = values.iter().find(|value| value.name.ends_with(metric)) else {
+                return "-".to_owned();
+            };
+            let etcd = value.etcd.map(|etcd| format!(" ({})", number(etcd)));
+            marked(value, number(value.kvorum)) + &etcd.unwrap_or_default()
+        });
+        [&[feature(&values[0]).to_owned()], &cells[..]].concat()
+    });
+
+    let header = [&["Feature"], &SWEEP_METRICS[..]].concat();
+    format!("{}.\n\n{}", provenance(run), table(&header, rows))
 }
 
 /// Formats kvorum's value divided by etcd's, or their difference if etcd's is zero.
@@ -288,6 +315,32 @@ mod tests {
                 path.display()
             );
         }
+    }
+
+    #[test]
+    fn sweep_has_one_row_per_feature() {
+        let value = |name, etcd, kvorum| Value::new(name, Better::Lower, etcd, None, kvorum);
+        let run = Run {
+            command: String::new(),
+            date: "2027-01-05".to_owned(),
+            host: "2 cores".to_owned(),
+            servers: vec!["kvorum 0.6.0".to_owned()],
+            values: vec![
+                value("ctl: get: Time, ms", Some(3.0), 4.0),
+                value("ctl: get: Growth", None, 9.0),
+                value("keys: copy: CPU, ms", None, 7.0),
+            ],
+        };
+
+        let text = sweep(&run);
+        assert!(
+            text.starts_with("Measured on 2027-01-05 with kvorum 0.6.0"),
+            "{text}"
+        );
+        assert!(
+            text.ends_with("|ctl: get|**4**† (3)|-|-|-|9|\n|keys: copy|-|7|-|-|-|\n"),
+            "{text}"
+        );
     }
 
     #[test]

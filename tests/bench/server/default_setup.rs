@@ -1,5 +1,5 @@
 //! kvorum as the manual installs it, and etcd with the same protection: three members, mutual TLS on all links, and a
-//! client whose role covers one prefix.
+//! client whose role covers one prefix. kvorum's own features are measured on one such member.
 
 use std::{
     fs,
@@ -44,6 +44,14 @@ impl Server {
         Ok(server)
     }
 
+    /// Starts one kvorum with its cluster CA and its console. The application may access all keys.
+    pub(crate) fn start_sole_member(binary: ServerBinary, dir: &Path) -> Result<Self> {
+        let mut server = Self::spawn(binary, MemberSlot::on_own_addresses(1, dir)?)?;
+        server.add_application(dir, &["--all-keys"])?;
+        server.wait_until_ready(0)?;
+        Ok(server)
+    }
+
     fn start_etcd_with_tls(binary: ServerBinary, dir: &Path) -> Result<Self> {
         let certificates = TestCertificates::generate(&dir.join("certificates"))?;
         let mut slots = MemberSlot::free(MEMBERS, dir, Some(&certificates))?;
@@ -64,13 +72,7 @@ impl Server {
             .concat();
         write_private(&dir.join(SECRET), secret.as_bytes());
 
-        // A declared cluster uses the default ports, so each member gets a loopback address. A free port makes those unique.
-        let mut slots = MemberSlot::free(MEMBERS, dir, None)?;
-        for slot in &mut slots {
-            let [high, low] = slot.client.port().to_be_bytes();
-            slot.client = SocketAddr::from((Ipv4Addr::new(127, high, low, 1), 2379));
-            slot.is_default_setup = true;
-        }
+        let mut slots = MemberSlot::on_own_addresses(MEMBERS, dir)?;
         let hosts = slots
             .iter()
             .map(|slot| format!("{}={}", slot.name, slot.client.ip()))
@@ -81,20 +83,21 @@ impl Server {
             .for_each(|slot| slot.cluster.clone_from(&hosts));
 
         let mut server = Self::spawn(binary, slots)?;
+        server.add_application(dir, &["--prefix", &String::from_utf8_lossy(PREFIX)])?;
+        Ok(server)
+    }
+
+    /// Creates the application with whose certificate the benchmark connects.
+    fn add_application(&mut self, dir: &Path, access: &[&str]) -> Result<()> {
         let files = dir.join(USER);
         within(START_TIMEOUT, IDLE_POLL, || {
-            let output = Command::new(&server.binary.program)
-                .args([
-                    "app",
-                    "add",
-                    USER,
-                    "--prefix",
-                    &String::from_utf8_lossy(PREFIX),
-                ])
+            let output = Command::new(&self.binary.program)
+                .args(["app", "add", USER])
+                .args(access)
                 .arg("--out-dir")
                 .arg(&files)
                 .arg("--data-dir")
-                .arg(server.data_dir())
+                .arg(self.data_dir())
                 .output()?;
             ensure!(
                 output.status.success(),
@@ -105,27 +108,47 @@ impl Server {
         })?;
 
         let certificates = TestCertificates::of_application(&files)?;
-        for member in &mut server.members {
+        for member in &mut self.members {
             member.slot.certificates = Some(certificates.clone());
         }
-        Ok(server)
+        Ok(())
     }
 }
 
 impl MemberSlot {
+    /// kvorum's default setup uses the default ports, so each member gets a loopback address. A free port makes those unique.
+    fn on_own_addresses(count: usize, dir: &Path) -> Result<Vec<Self>> {
+        let mut slots = Self::free(count, dir, None)?;
+        for slot in &mut slots {
+            let [high, low] = slot.client.port().to_be_bytes();
+            slot.client = SocketAddr::from((Ipv4Addr::new(127, high, low, 1), 2379));
+            slot.is_default_setup = true;
+        }
+        Ok(slots)
+    }
+
     /// Returns kvorum's command line.
-    pub(super) fn declared_arguments(&self) -> Vec<String> {
-        vec![
+    pub(super) fn default_arguments(&self) -> Vec<String> {
+        let mut arguments = vec![
             format!("--data-dir={}", self.data_dir().display()),
             format!("--name={}", self.name),
-            format!("--members={}", self.cluster),
-            format!(
-                "--bootstrap-secret-file={}",
-                self.dir.with_file_name(SECRET).display()
-            ),
-            "--listen-console-url=none".to_owned(),
             "--listen-metrics-urls=none".to_owned(),
-        ]
+        ];
+
+        if self.has_peers() {
+            let secret = self.dir.with_file_name(SECRET);
+            arguments.extend([
+                format!("--members={}", self.cluster),
+                format!("--bootstrap-secret-file={}", secret.display()),
+                "--listen-console-url=none".to_owned(),
+            ]);
+        } else {
+            arguments.extend([
+                format!("--advertise={}", self.client.ip()),
+                format!("--listen-console-url=https://{}", self.client_http),
+            ]);
+        }
+        arguments
     }
 
     /// Returns the flags that etcd needs in the default setup, in addition to those for TLS with clients.

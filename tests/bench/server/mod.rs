@@ -61,7 +61,7 @@ pub(crate) struct ServerBinary {
     pub(crate) kind: ServerKind,
     /// Determines the command-line flags. Differs from `kind` if an older kvorum runs in place of etcd.
     flags: ServerKind,
-    program: PathBuf,
+    pub(crate) program: PathBuf,
     pub(crate) version: String,
     /// Flags in addition to those that every server gets.
     pub(crate) extra_flags: Vec<String>,
@@ -122,7 +122,7 @@ impl ServerBinary {
 
     fn arguments(&self, slot: &MemberSlot) -> Vec<String> {
         if slot.is_default_setup && self.is_kvorum() {
-            return slot.declared_arguments();
+            return slot.default_arguments();
         }
 
         let scheme = if slot.certificates.is_some() {
@@ -208,7 +208,7 @@ impl ServerBinary {
 struct MemberSlot {
     name: String,
     client: SocketAddr,
-    /// Only etcd listens here.
+    /// etcd serves HTTP here, and a [sole member](Server::start_sole_member) of kvorum its console.
     client_http: SocketAddr,
     peer: SocketAddr,
     dir: PathBuf,
@@ -383,6 +383,21 @@ impl Server {
     pub(crate) fn endpoints(&self) -> Vec<ConnectOptions> {
         let slots = self.members.iter().map(|member| &member.slot);
         slots.map(MemberSlot::endpoint).collect()
+    }
+
+    /// Returns the address at which the first member serves the JSON gateway.
+    pub(crate) fn gateway(&self) -> SocketAddr {
+        let slot = &self.members[0].slot;
+        if self.binary.is_kvorum() {
+            slot.client
+        } else {
+            slot.client_http
+        }
+    }
+
+    /// Returns the certificates that were generated for TLS.
+    pub(crate) fn certificates(&self) -> Option<&TestCertificates> {
+        self.members[0].slot.certificates.as_ref()
     }
 
     pub(crate) fn pids(&self) -> Vec<Pid> {

@@ -1,0 +1,204 @@
+//! The rows of the sweep. Counts are those of the full size; [`Testbed::shell`](super::testbed::Testbed::shell) lists the
+//! variables of the scripts.
+
+use super::{
+    calls, files,
+    inputs::FULL_SIZE as ALL,
+    row::{Group, Row, call, own, page, pair, same, step},
+    testbed::{CHANGE_FILES, Setup},
+};
+
+#[rustfmt::skip]
+pub(super) const GROUPS: &[Group] = &[
+    Group { name: "grpc", setup: Setup::Compared, rows: GRPC },
+    Group { name: "cluster", setup: Setup::Cluster, rows: CLUSTER },
+    Group { name: "json", setup: Setup::Compared, rows: JSON },
+    Group { name: "ctl", setup: Setup::Compared, rows: CTL },
+    Group { name: "keys", setup: Setup::Own, rows: KEYS },
+    Group { name: "backup", setup: Setup::Own, rows: BACKUP },
+    Group { name: "admin", setup: Setup::Own, rows: ADMIN },
+    Group { name: "console", setup: Setup::Own, rows: CONSOLE },
+    Group { name: "s3", setup: Setup::ChangeFiles, rows: S3 },
+];
+
+const V0_6: [u32; 2] = [0, 6];
+/// Number of keys in the files that are imported.
+const IMPORTED: u64 = 200_000;
+
+#[rustfmt::skip]
+const GRPC: &[Row] = &[
+    call("{} gets, 1 client", calls::gets).of(3000),
+    call("{} lease renewals, 1 client", calls::renewals).of(3000),
+    call("RangeStream of {} keys", calls::stream_store).of(ALL),
+    call("restart after `kill -9` with {} keys", calls::restart).of(ALL).writes(),
+];
+
+#[rustfmt::skip]
+const CLUSTER: &[Row] = &[
+    call("{} puts, 1 client", calls::puts::<1, 256>).of(500),
+    call("{} puts, 64 clients", calls::puts::<64, 256>).of(10_000),
+    call("{} puts of 100 kB", calls::puts::<4, 100_000>).of(200),
+    call("{} puts in transactions of 100", calls::transactions).of(20_000),
+    call("{} gets, 1 client", calls::gets).of(2000),
+    call("{} connections with one get", calls::connections).of(200),
+    call("9 lists of {} values of 5 kB", calls::lists).of(2000),
+    call("delete a range of {} keys", calls::delete_range).of(20_000),
+    call("{} lease renewals, 1 client", calls::renewals).of(2000),
+    call("grant, use and revoke {} leases", calls::short_leases).of(1000),
+    call("revoke a lease of {} keys", calls::revoke).of(10_000),
+    call("create {} watchers", calls::watchers).of(3000),
+    call("watch {} past events", calls::past_events).of(20_000),
+];
+
+/// In base64, `L2FwcC8=` to `L2FwcDA=` is the prefix `/app/`, and `L2FwcC9sYXN0` is `/app/last`.
+#[rustfmt::skip]
+const JSON: &[Row] = &[
+    same("{} gets, 1 client", r#"$CURL -d '{"key":"L2FwcC9sYXN0"}' "$GATEWAY/v3/kv/range?[1-$COUNT]""#).of(2000),
+    same("list {} keys", r#"$CURL -d '{"key":"L2FwcC8=","range_end":"L2FwcDA=","limit":'$COUNT} $GATEWAY/v3/kv/range"#).of(100_000),
+    same("watch {} past events", r#"until_line L2FwcC9sYXN0 $CURL -N -d '{"create_request":{"key":"L2FwcC8=","range_end":"L2FwcDA=","start_revision":1}}' $GATEWAY/v3/watch"#).of(ALL),
+    same("{} puts, 1 client", r#"$CURL -d '{"key":"L2FwcC9sYXN0","value":"MQ=="}' "$GATEWAY/v3/kv/put?[1-$COUNT]""#).of(500),
+    same("grant {} leases", r#"$CURL -d '{"TTL":600}' "$GATEWAY/v3/lease/grant?[1-$COUNT]""#).of(500),
+];
+
+#[rustfmt::skip]
+const CTL: &[Row] = &[
+    same("`get`", "$CTL get /app/last"),
+    same("`get --prefix` of {} keys", "$CTL get --prefix /app/").of(ALL),
+    same("`get --prefix -w json` of {} keys", "$CTL get --prefix /app/ -w json").of(ALL),
+    same("`get --prefix --keys-only` of {} keys", "$CTL get --prefix /app/ --keys-only").of(ALL),
+    same("`watch` of {} past events", "until_line /app/last $CTL watch --prefix /app/ --rev 1").of(ALL),
+    same("`endpoint status`", "$CTL endpoint status"),
+    same("`endpoint hashkv` of {} keys", "$CTL endpoint hashkv").of(ALL),
+    pair("`snapshot save` of {} keys", "kvorum snapshot save saved.db", "etcdctl snapshot save saved.db").of(ALL).writes(),
+    pair("`snapshot status` of {} keys", "kvorum snapshot status saved.db", "etcdutl snapshot status saved.db").of(ALL),
+    pair("restore a snapshot of {} keys", "kvorum restore --from saved.db --name new --data-dir $NEW", "etcdutl snapshot restore saved.db --data-dir $NEW").of(ALL),
+    own("`migrate import` of {} keys", "kvorum migrate import saved.db --name new --data-dir $NEW").of(ALL),
+    same("`put`", "$CTL put /other value"),
+    same("`lock`", "$CTL lock /lock true"),
+    same("`user add` with a password", "$CTL user add someone:long-enough-password").writes(),
+    same("`del --prefix` of {} keys", "$CTL del --prefix /app/").of(ALL).writes(),
+    SAVE_REVISION,
+    same("`compaction --physical` of {} keys", "$CTL compaction --physical $(<revision)").of(ALL).writes(),
+    same("`defrag` after that", "$CTL defrag").writes(),
+];
+
+const SAVE_REVISION: Row =
+    step(r#"$CTL get none -w json | grep -o '"revision":[0-9]*' | cut -d: -f2 >revision"#);
+
+#[rustfmt::skip]
+const KEYS: &[Row] = &[
+    own("`list` a folder of folders", "kvorum keys list /app/"),
+    own("`history` of a key", "kvorum keys history /app/last"),
+    own("`export` {} keys as YAML", "kvorum keys export /app/").of(ALL),
+    own("`export` {} keys as JSON", "kvorum keys export /app/ --json").of(ALL),
+    call("`export --follow`, from a put to {} new files", files::follow).of(1000).since(V0_6),
+    call("", files::write_maps).of(IMPORTED).writes(),
+    own("`import --dry-run` of {} keys", "kvorum keys import first.json --dry-run").of(IMPORTED),
+    own("`import` {} keys", "kvorum keys import first.json --yes").of(IMPORTED).writes(),
+    SAVE_REVISION,
+    own("`import --dry-run --exit-code` of {} equal keys", "kvorum keys import first.json --dry-run --exit-code").of(IMPORTED).since(V0_6),
+    own("`import` {} changed keys", "kvorum keys import second.json --prefix /import/ --prune --yes").of(IMPORTED).writes(),
+    own("`changes` after both imports", "kvorum keys changes /import/"),
+    own("`changes` of a quiet folder", "kvorum keys changes $FOLDER"),
+    own("`rollback` {} keys", "kvorum keys rollback --prefix /import/ --revision $(<revision) --prune --yes").of(IMPORTED).writes(),
+    own("`copy` {} keys", "kvorum keys copy --prefix /import/ /copy/ --yes").of(IMPORTED).writes(),
+    own("`rename` {} keys", "kvorum keys rename --prefix /copy/ /moved/ --yes").of(IMPORTED).writes(),
+    own("`delete-prefix` of {} keys", "kvorum keys delete-prefix /moved/ --yes").of(IMPORTED).writes(),
+    call("", files::write_tree).of(5000).writes(),
+    own("`import` {} files", "kvorum keys import tree --prefix /tree/ --yes").of(5000).writes(),
+    own("`export` {} files", "kvorum keys export /tree/ --out-dir $NEW").of(5000),
+];
+
+const SET_UP_BACKUPS: &str =
+    "kvorum backup setup $PWD/backups --recovery-key recovery.key; kvorum backup now";
+
+#[rustfmt::skip]
+const BACKUP: &[Row] = &[
+    step(SET_UP_BACKUPS),
+    step("kvorum put /other value"),
+    own("`backup now` of {} keys", "kvorum backup now").of(ALL).writes(),
+    own("`backup list`", "kvorum backup list"),
+    own("`backup browse` in {} keys", "kvorum backup browse $FOLDER").of(ALL).writes(),
+    own("`restore --dry-run` of {} keys", "kvorum restore --from $PWD/backups --recovery-key recovery.key --name new --data-dir $NEW --dry-run").of(ALL),
+    own("`restore` {} keys", "kvorum restore --from $PWD/backups --recovery-key recovery.key --name new --data-dir $NEW").of(ALL),
+];
+
+#[rustfmt::skip]
+const ADD_APPLICATIONS: Row = own("`app add`, {} times", "for n in $(seq $COUNT); do kvorum app add app-$n --prefix /app/$n/; done").of(30).writes();
+#[rustfmt::skip]
+const ADD_USERS: Row = own("`user add`, {} times", "for n in $(seq $COUNT); do kvorum user add user-$n --no-password; done").of(100).writes();
+const ADD_CLIENTS: Row = call("", calls::add_leases_and_watchers).of(3000).writes();
+
+/// `doctor` finds fault with a member that runs as root, so its output shows whether it has worked.
+#[rustfmt::skip]
+const ADMIN: &[Row] = &[
+    ADD_APPLICATIONS,
+    ADD_USERS,
+    ADD_CLIENTS,
+    own("`app list`", "kvorum app list"),
+    own("`access`", "kvorum access").since(V0_6),
+    own("`cert list`", "kvorum cert list"),
+    own("`admin keygen`", "kvorum admin keygen carol --access observer --out-dir $NEW").since(V0_6),
+    own("`token create`", "kvorum token create"),
+    own("`config set`", "kvorum config set cluster-name=site-$RANDOM"),
+    own("`status`", "kvorum status"),
+    own("`events`", "kvorum events"),
+    own("`logs`", "kvorum logs"),
+    own("`doctor`", "kvorum doctor >$NEW || grep '^NOTE no-backups' $NEW"),
+    own("`doctor --bundle`", "kvorum doctor --bundle $NEW || tar -tzf $NEW | grep status.json"),
+];
+
+#[rustfmt::skip]
+const CONSOLE: &[Row] = &[
+    ADD_APPLICATIONS.unreported(),
+    ADD_USERS.unreported(),
+    ADD_CLIENTS,
+    step(SET_UP_BACKUPS),
+    page("first visit, with an empty cache", "reload"),
+    page("Overview", "/"),
+    page("Keys, a folder of folders", "/keys?prefix=/app/"),
+    page("Keys, a value's history", "/keys?prefix=/app/&key=/app/last&tab=history"),
+    page("Keys, search in {} names", "/keys?prefix=/app/&find=/app/last").of(ALL),
+    page("Keys, search in {} values", "/keys?prefix=/app/&find=needle&in=values").of(ALL),
+    page("Changes", "/keys/changes"),
+    page("Watches, {} watchers", "/watches").of(3000),
+    page("Leases, {} leases", "/leases").of(3000),
+    page("Locks", "/leases?view=locks"),
+    page("Storage of {} keys", "/storage").of(ALL),
+    page("Metrics", "/metrics"),
+    page("Clients", "/clients"),
+    page("Events", "/events"),
+    page("Logs", "/logs"),
+    page("Members", "/members"),
+    page("Backups", "/backups"),
+    page("Applications", "/applications"),
+    page("Access", "/users"),
+    page("Roles", "/users?view=roles"),
+    page("Certificates", "/certificates"),
+    page("Settings", "/settings"),
+    page("Notifications", "/notifications"),
+];
+
+#[rustfmt::skip]
+const S3: &[Row] = &[
+    own("`restore` {} change files, round trip of 50 ms", "kvorum restore --from s3://b/site --recovery-key recovery.key --name new --data-dir $NEW").of(CHANGE_FILES).per("file"),
+];
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// Results are joined and recorded by name.
+    #[test]
+    fn names_are_unique() {
+        let mut names = BTreeSet::new();
+        for group in GROUPS {
+            for row in group.rows.iter().filter(|row| !row.is_step()) {
+                let name = group.row_name(row, ALL);
+                assert!(names.insert(name.clone()), "{name}");
+            }
+        }
+    }
+}
