@@ -15,7 +15,7 @@ use crate::ca::known_ca::{DAY, DAY_S, KnownCa};
 
 #[test]
 #[ignore = "slow tier: long"]
-fn renews_expired_certificates_unless_revoked() {
+fn renews_expired_certificates_unless_their_access_has_ended() {
     let Some(mut site) = NetworkedCluster::with_members("renewal", 1) else {
         return;
     };
@@ -23,6 +23,8 @@ fn renews_expired_certificates_unless_revoked() {
     site.issue("owned", &["--managed", "--owner=65534"]);
     site.issue("revoked", &[]);
     site.issue("guest", &["--ttl=90d"]);
+    let former = format!("--out-dir={}", site.path("former").display());
+    site.member(1).run_ok(&["admin", "add", "former", &former]);
     site.member(1).run_ok(&["cert", "revoke", "--user=revoked"]);
 
     // Only the client port is reachable.
@@ -75,7 +77,11 @@ fn renews_expired_certificates_unless_revoked() {
     site.put("remote", &address(1)).expect("renewed");
     fs::copy(site.path("remote/endpoints"), site.path("guest/endpoints")).expect("copies");
 
-    for (user, reason) in [("revoked", "revoked"), ("guest", "without the right")] {
+    for (user, reason) in [
+        ("revoked", "revoked"),
+        ("guest", "without the right"),
+        ("former", "has ended"),
+    ] {
         let error = renew(&site, user).expect_err(user);
         assert!(error.contains(reason), "{error}");
     }

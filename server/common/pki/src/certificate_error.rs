@@ -59,8 +59,8 @@ pub enum CertificateError {
     WrongHolder,
     /// The certificate has expired.
     #[error(
-        "the certificate expired at {} (current time {}): renew it, with `kvorum app renew` if this cluster issued it; \
-         if the current time is wrong, correct the clock",
+        "the certificate expired at {} (current time {}): get a new one, from `kvorum app add` or `kvorum admin add` on a \
+         member's host if this cluster issued it; if the current time is wrong, correct the clock",
         date(not_after),
         date(time)
     )]

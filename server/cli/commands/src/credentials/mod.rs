@@ -39,7 +39,7 @@ pub(crate) use keygen::KeygenArgs;
 pub(crate) use output_files::{absolute, write_public};
 
 pub(crate) const RENEW_HELP: &str = "\
-The existing certificate authorizes the renewal, up to 30 days after its access has ended. The new
+The existing certificate authorizes the renewal, as long as its access has not ended. The new
 certificate has the same type and lifetime. To change those, or after a revocation, issue a new one
 with `add`. Clients need no restart: the members accept earlier certificates of the same key too.";
 

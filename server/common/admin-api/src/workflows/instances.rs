@@ -161,8 +161,7 @@ impl InstanceError {
                 "Install a new certificate on that host, and restart the application."
             }
             ErrorCause::CertificateExpired => {
-                "Run `kvorum app renew` in the directory of its files. If the certificate cannot be renewed, install a new \
-                 one, and restart the application."
+                "Issue a new certificate, install it on that host, and restart the application."
             }
             ErrorCause::PasswordRejected => {
                 "Install the current password on that host, and restart the application."

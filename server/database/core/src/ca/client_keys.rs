@@ -23,9 +23,6 @@ use super::{CaError, CaState};
 const DAY_S: i64 = 24 * 3600;
 /// How long an application keeps its access unless an administrator chooses a date, in seconds.
 pub const APPLICATION_LIFETIME_S: i64 = 3650 * DAY_S;
-/// How long after the end of its access a key can still be renewed, in seconds. It is measured by the settled time of
-/// [`ClusterTime`](crate::cluster_time::ClusterTime), so that a wrong clock cannot end it early.
-pub const RENEWAL_GRACE_S: i64 = 30 * DAY_S;
 /// Longest time for which a key is accepted after a renewal with a new key, in seconds.
 const REPLACED_KEY_S: i64 = 90 * DAY_S;
 /// Maximum number of accepted keys in a series, so that one client cannot fill the table.
@@ -39,9 +36,12 @@ pub(super) const DIGEST_BYTES: usize = 32;
 /// Reasons why the holder of a key cannot renew its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RenewalError {
-    /// The key has no record, or its grace period is over.
+    /// The key has no record.
     #[error("the certificate expired too long ago, or the cluster has no record of it")]
     Unlisted,
+    /// The key is past the [end of its access](access_end).
+    #[error("the access of this certificate has ended")]
+    Ended,
     /// The key's series or user is revoked.
     #[error("the certificate was revoked")]
     Revoked,
@@ -95,14 +95,13 @@ impl CaState {
     /// Returns the record of the key with this digest if its holder may renew the certificate.
     ///
     /// # Errors
-    /// Returns `Unlisted` if the key has no record or its access ended more than [`RENEWAL_GRACE_S`] ago, `Revoked` if
-    /// its series or user is revoked, `NotRenewable` if its holder has no right to renew it, and `TooMany` if its
-    /// series has too many accepted keys.
+    /// Returns `Unlisted` if the key has no record, `Revoked` if its series or user is revoked, `NotRenewable` if its
+    /// holder has no right to renew it, `Ended` if its access has ended, and `TooMany` if its series has too many
+    /// accepted keys.
     pub fn renewable(
         &self,
         key_sha256: &[u8],
         now_unix_s: i64,
-        settled_unix_s: i64,
     ) -> Result<&ClientKey, RenewalError> {
         let key = self
             .client_keys
@@ -116,8 +115,8 @@ impl CaState {
             Err(RenewalError::Revoked)
         } else if !matches!(key.renewal(), KeyRenewal::Holder | KeyRenewal::Timer) {
             Err(RenewalError::NotRenewable)
-        } else if settled_unix_s.saturating_sub(access_end(key)) > RENEWAL_GRACE_S {
-            Err(RenewalError::Unlisted)
+        } else if access_end(key) < now_unix_s {
+            Err(RenewalError::Ended)
         } else if accepted.count() > SERIES_MAX {
             Err(RenewalError::TooMany)
         } else {

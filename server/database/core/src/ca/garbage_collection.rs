@@ -10,13 +10,15 @@ use kvorum_proto::kvorumpb::{ClientKey, JoinToken, PurgeExpired};
 
 use super::CaState;
 use super::apply::ROWS_MAX;
-use super::client_keys::{APPLICATION_LIFETIME_S, RENEWAL_GRACE_S, access_end};
+use super::client_keys::{APPLICATION_LIFETIME_S, access_end};
 use super::persistence::CaTableKey;
 
 /// Time for which keys and revocations are kept after they expire, in seconds.
 const RETENTION_S: i64 = 24 * 3600;
 /// Time for which tokens are kept after they expire, in seconds.
 const TOKEN_RETENTION_S: i64 = 7 * 24 * 3600;
+/// Further time for which expired rows are kept while there is space, in seconds. They explain why a client is rejected.
+const PURGE_DELAY_S: i64 = 30 * 24 * 3600;
 
 fn is_old(expired_unix_s: i64, retention_s: i64, now_unix_s: i64) -> bool {
     now_unix_s.saturating_sub(expired_unix_s) >= retention_s
@@ -38,7 +40,7 @@ impl CaState {
     }
 
     /// Returns the purge that is due, if any, and the time to put in its proposal. Unless their table is half full,
-    /// keys are kept while they can be renewed, and revocations are kept permanently.
+    /// keys are kept for a month longer, and revocations are kept permanently.
     #[must_use]
     pub fn due_purge(&self, settled_unix_s: i64) -> Option<(PurgeExpired, i64)> {
         let is_half_full = |rows: usize| rows > ROWS_MAX / 2;
@@ -46,7 +48,7 @@ impl CaState {
         let unix_s = if is_half_full(self.client_keys.len()) {
             settled_unix_s
         } else {
-            settled_unix_s.saturating_sub(RENEWAL_GRACE_S)
+            settled_unix_s.saturating_sub(PURGE_DELAY_S)
         };
 
         let mut tokens = self.tokens.values();

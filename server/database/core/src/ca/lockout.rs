@@ -336,13 +336,11 @@ impl CaState {
         }
     }
 
-    /// Returns the keys that a thief may have, and that are accepted or can be renewed. Those of a revoked user are
+    /// Returns the keys that a thief may have, and that are accepted. Those of a revoked user are
     /// included, because an interrupted revocation may have barred only the name.
     pub fn exposed_keys(&self, now_unix_s: i64) -> impl Iterator<Item = &ClientKey> {
         self.client_keys.values().filter(move |key| {
-            key.is_exposed
-                && !self.is_serial_revoked(&key.series)
-                && access_end(key).saturating_add(super::RENEWAL_GRACE_S) >= now_unix_s
+            key.is_exposed && !self.is_serial_revoked(&key.series) && access_end(key) >= now_unix_s
         })
     }
 

@@ -39,7 +39,7 @@ use crate::backend::MetadataWrite;
 use crate::types::MemberId;
 
 pub use crate::ca_error::CaError;
-pub use client_keys::{APPLICATION_LIFETIME_S, RENEWAL_GRACE_S, RenewalError, access_end, serials};
+pub use client_keys::{APPLICATION_LIFETIME_S, RenewalError, access_end, serials};
 pub use cluster_key::KeyStep;
 pub use declared_keys::{NO_EXPIRY_UNIX_S, declared_fingerprint, declared_serial, login_binding};
 pub(crate) use declared_rights::lesser;

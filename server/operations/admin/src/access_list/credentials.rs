@@ -88,7 +88,7 @@ fn declared_key(member: &MemberHandle, key: &DeclaredKey, reports: &Reports) -> 
     }
 }
 
-/// Returns `None` for a key that is neither accepted nor renewable.
+/// Returns `None` for a key that is not accepted.
 fn certificate(
     member: &MemberHandle,
     key: &ClientKey,
@@ -98,10 +98,8 @@ fn certificate(
     let summary = key_summary(&ca_state, key, time.now);
     let gets_in = match summary.state {
         CertificateState::Valid | CertificateState::Replaced => true,
-        CertificateState::Expired => ca_state
-            .renewable(&key.sha256, time.now.unix_s(), time.settled.unix_s())
-            .is_ok(),
-        CertificateState::RootRemoved
+        CertificateState::Expired
+        | CertificateState::RootRemoved
         | CertificateState::Revoked
         | CertificateState::MemberRemoved => false,
     };

@@ -161,7 +161,7 @@ impl CaHandle<'_> {
 impl From<RenewalError> for CaRequestError {
     fn from(error: RenewalError) -> Self {
         Self::Precondition(format!(
-            "{error}: get a new one with `kvorum app add NAME --remote`"
+            "{error}: get a new one with `kvorum app add NAME --remote` or `kvorum admin add NAME --remote` on a member's host"
         ))
     }
 }

@@ -24,8 +24,8 @@ const SHORT_GRANT_MAX: Duration = DAY.saturating_mul(30);
 const NAMED_MAX: usize = 5;
 /// Time after which a missing record is not just this member lagging behind.
 const RECORD_DELAY: Duration = Duration::from_secs(5);
-const REMEDY: &str = "Issue new files and restart the client. Unless the certificate was issued with --ttl, `kvorum app \
-                      renew` or `kvorum admin renew` in its directory is enough. Revoke one that is no longer needed.";
+const REMEDY: &str = "Issue new files and restart the client. Before the end, and unless it was issued with --ttl, \
+                      `kvorum app renew` or `kvorum admin renew` in its directory is enough. Revoke one that is no longer needed.";
 
 /// Held by a connection for as long as it is open.
 #[derive(Clone, Debug, Default)]

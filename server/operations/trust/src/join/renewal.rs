@@ -52,11 +52,7 @@ async fn renew(
     let presented = kvorum_pki::CertificateChain::new(vec![presented])?;
     let (keys, ca_state) = handle.ca().keys_and_state().await?;
     let time = handle.time();
-    let old = ca_state.renewable(
-        &key_digest(&presented),
-        time.now.unix_s(),
-        time.settled.unix_s(),
-    )?;
+    let old = ca_state.renewable(&key_digest(&presented), time.now.unix_s())?;
 
     let mut chain_der = Vec::new();
     if join_request.request.renewal() == Renewal::Now

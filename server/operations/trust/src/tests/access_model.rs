@@ -401,9 +401,7 @@ impl History {
     /// Any holder tries, also a thief.
     fn renew(&mut self) -> Option<String> {
         let (old, record) = self.pick_recorded()?;
-        self.ca
-            .renewable(&record.sha256, self.now.unix_s(), self.now.unix_s())
-            .ok()?;
+        self.ca.renewable(&record.sha256, self.now.unix_s()).ok()?;
         assert_eq!(
             self.keys[old].expected,
             Expected::Accepted,

@@ -10,7 +10,7 @@ use kvorum_proto::kvorumpb::{
 use kvorum_test_support::{Rng, seeds};
 
 use super::{Cluster, DAY, bytes, deny};
-use crate::ca::{APPLICATION_LIFETIME_S, CaError, access_end};
+use crate::ca::{APPLICATION_LIFETIME_S, CaError, RenewalError, access_end};
 
 const RENEWALS: [KeyRenewal; 4] = [
     KeyRenewal::Holder,
@@ -61,6 +61,21 @@ fn access_ends_only_on_a_chosen_date() {
             assert_eq!(access_end(key) - cluster.now, expected_s, "{key:?}");
         }
     }
+}
+
+#[test]
+fn key_is_renewable_until_its_access_ends() {
+    let mut cluster = Cluster::ready(&[1]);
+    let key = ClientKey {
+        renewal: KeyRenewal::Holder.into(),
+        ..request(&cluster, 1, 1, 7)
+    };
+    cluster.must_apply(issued(key, None));
+
+    let renewal_at = |unix_s| cluster.ca.renewable(&bytes(1, 32), unix_s).map(drop);
+    let end = cluster.now + 7 * DAY;
+    assert_eq!(renewal_at(end), Ok(()));
+    assert_eq!(renewal_at(end + 1), Err(RenewalError::Ended));
 }
 
 #[test]
