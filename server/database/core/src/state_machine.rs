@@ -421,6 +421,7 @@ impl StateMachine {
     fn enable_features(&mut self) {
         if self.feature_level.level >= FeatureLevel::V0_6 {
             self.lessor.enable_owners();
+            Arc::make_mut(&mut self.console).enable_eviction_by_subject();
         }
     }
 

@@ -21,7 +21,7 @@ use kvorum_proto::kvorumpb::{AuditEvent, ClusterSetting, SessionEnd, SetupLink, 
 
 pub use crate::console_error::ConsoleError;
 
-/// Maximum number of stored events. The oldest are removed first.
+/// Maximum number of stored events of administrators, and of other users.
 pub const EVENTS_MAX: usize = 1000;
 /// Maximum number of stored failed logins. Separate from the other events, which an attacker could otherwise evict.
 pub const FAILED_LOGINS_MAX: usize = 500;
@@ -86,6 +86,8 @@ pub struct ConsoleStore {
     settings: Arc<SettingsTable>,
     /// State of background tasks, by name.
     records: BTreeMap<String, TaskRecord>,
+    /// True from feature level 4 on. Below it, all members must evict the oldest event of administrators.
+    evicts_by_subject: bool,
 }
 
 impl std::fmt::Debug for ConsoleStore {
@@ -100,6 +102,11 @@ impl std::fmt::Debug for ConsoleStore {
 }
 
 impl ConsoleStore {
+    /// Makes the events of administrators evict those of the most frequent subject.
+    pub(crate) fn enable_eviction_by_subject(&mut self) {
+        self.evicts_by_subject = true;
+    }
+
     /// Returns the session signing key, or `None` if there is none yet.
     #[must_use]
     pub fn session_key(&self) -> Option<&Bytes> {

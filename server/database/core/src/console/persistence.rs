@@ -127,6 +127,7 @@ impl ConsoleTxn<'_> {
         let event = self.prepare_event(event);
         let table = table(kind);
         self.put_row(table, &row(event.number), &event);
+        let evicts_by_subject = self.console_store.evicts_by_subject;
         let Some(events) = self.console_store.events.get_mut(kind as usize) else {
             return;
         };
@@ -135,7 +136,12 @@ impl ConsoleTxn<'_> {
         let mut removed = Vec::new();
         while events.len() > kind.max() {
             let oldest = match kind {
-                EventKind::User | EventKind::Deletion => oldest_event_of_busiest_user(events),
+                EventKind::User | EventKind::Deletion => {
+                    oldest_of_largest_group(events, |event| event.actor.as_str())
+                }
+                EventKind::Administration if evicts_by_subject => {
+                    oldest_of_largest_group(events, subject)
+                }
                 EventKind::Administration | EventKind::Rejected => events.keys().next().copied(),
             };
             let Some(oldest) = oldest else { break };
@@ -166,14 +172,26 @@ impl ConsoleTxn<'_> {
     }
 }
 
-/// Returns the number of the oldest event of the user with the most events, so that one user cannot evict another's.
-fn oldest_event_of_busiest_user(events: &BTreeMap<u64, Arc<AuditEvent>>) -> Option<u64> {
-    let mut by_user: BTreeMap<&str, (usize, u64)> = BTreeMap::new();
+/// Returns the number of the oldest event in the group with the most events, so that a flood evicts only its own group.
+fn oldest_of_largest_group(
+    events: &BTreeMap<u64, Arc<AuditEvent>>,
+    group_of: fn(&AuditEvent) -> &str,
+) -> Option<u64> {
+    let mut groups: BTreeMap<&str, (usize, u64)> = BTreeMap::new();
     for (number, event) in events {
-        by_user.entry(&event.actor).or_insert((0, *number)).0 += 1;
+        groups.entry(group_of(event)).or_insert((0, *number)).0 += 1;
     }
-    let busiest = by_user.into_values().max_by_key(|(count, _)| *count);
-    busiest.map(|(_, oldest)| oldest)
+    let largest = groups.into_values().max_by_key(|(count, _)| *count);
+    largest.map(|(_, oldest)| oldest)
+}
+
+/// Returns the operation without its verb, such as `setting` for both `setting changed` and `setting unset`. Events that
+/// undo each other are thus evicted in their order. The actor would be no limit, because an administrator can create others.
+fn subject(event: &AuditEvent) -> &str {
+    let operation = event.operation.as_str();
+    operation
+        .rsplit_once(' ')
+        .map_or(operation, |(subject, _)| subject)
 }
 
 impl ConsoleStore {

@@ -235,6 +235,31 @@ fn events_are_bounded_per_kind() {
 }
 
 #[test]
+fn flood_of_administrators_evicts_only_its_own_subject_from_level_4() {
+    for is_level_4 in [false, true] {
+        let mut fixture = Fixture::default();
+        if is_level_4 {
+            fixture.console.enable_eviction_by_subject();
+        }
+
+        let flood = ["key changed", "key deleted"].into_iter().cycle();
+        let operations = iter::once("certificate issued").chain(flood.take(EVENTS_MAX + 50));
+        for (number, operation) in operations.enumerate() {
+            let event = AuditEvent {
+                actor: format!("admin-{number}"),
+                operation: operation.into(),
+                ..Default::default()
+            };
+            assert_eq!(fixture.run(Op::Audit(event)), Ok(()));
+        }
+
+        let events = Vec::from_iter(fixture.console.events(u64::MAX));
+        assert_eq!(events.len(), EVENTS_MAX);
+        assert_eq!(events[EVENTS_MAX - 1].number == 1, is_level_4);
+    }
+}
+
+#[test]
 fn link_rejects_no_password_user_except_root() {
     let mut fixture = Fixture::default();
     fixture.add_user("app");
