@@ -105,6 +105,30 @@ fn large_deletions_are_events_that_can_be_undone() {
 }
 
 #[test]
+fn event_of_an_acknowledged_large_deletion_survives_a_crash() {
+    let dir = TestDir::new("incident-deletion-crash");
+    let mut member = Member::plain(&dir).started();
+    let delete = json!({"key": STANDARD.encode("a/"), "range_end": STANDARD.encode("a0")});
+
+    for count in 1..=3 {
+        fill(&member, "a/", 100, 1);
+        let stream = TcpStream::connect(member.address()).expect("the member listens");
+        let headers = ["Content-Type: application/json"];
+        let response = http::request(
+            stream,
+            "POST /v3/kv/deleterange",
+            &headers,
+            &delete.to_string(),
+        );
+        member.kill();
+        assert_eq!(response.expect("a response").status, 200);
+
+        member.start();
+        events(&member, "deletion", count);
+    }
+}
+
+#[test]
 fn edited_export_overwrites_only_on_request() {
     let dir = TestDir::new("incident-import");
     let member = Member::plain(&dir).started();

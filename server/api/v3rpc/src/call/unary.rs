@@ -385,10 +385,10 @@ async fn call(
 ) -> Result<EncodedResponse, Status> {
     let handle = &cx.handle;
     let auth_info = caller.auth_info();
-    let on_deletion = move |deletion| {
+    let on_deletion = async move |deletion| {
         let cert_user = connection.identity.user().map(|user| &**user);
         let user = audit::actor(&caller.identity, cert_user);
-        handle.record_deletion(user, caller.from, deletion);
+        handle.record_deletion(user, caller.from, deletion).await;
     };
 
     let response = match rpc {

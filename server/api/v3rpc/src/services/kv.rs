@@ -59,7 +59,7 @@ pub(crate) async fn delete_range(
     auth_info: &AuthInfo,
     mut reservation: MemoryReservation,
     message: Bytes,
-    on_deletion: impl FnOnce(Deletion),
+    on_deletion: impl AsyncFnOnce(Deletion),
 ) -> Result<EncodedResponse, Status> {
     let request: DeleteRangeRequest = decode(message)?;
     let response = handle
@@ -67,7 +67,7 @@ pub(crate) async fn delete_range(
         .await?;
     let revision = response.header.unwrap_or_default().revision;
     if let Some(deletion) = Deletion::of_range(&request, response.deleted, revision) {
-        on_deletion(deletion);
+        on_deletion(deletion).await;
     }
 
     encode_with_reservation(response, reservation)
@@ -87,7 +87,7 @@ pub(crate) async fn txn(
     mut reservation: MemoryReservation,
     message: Bytes,
     facts: &TxnFacts,
-    on_deletion: impl FnOnce(Deletion),
+    on_deletion: impl AsyncFnOnce(Deletion),
 ) -> Result<EncodedResponse, Status> {
     let decoded_bytes = decoded_bytes(&message);
     // Every member decodes the operations, and only this one can reserve memory for that.
@@ -114,7 +114,7 @@ pub(crate) async fn txn(
         .iter()
         .any(|op| matches!(op.response, Some(ResponseDeleteRange(_) | ResponseTxn(_))));
     if may_delete && let Some(deletion) = Deletion::of_txn(&decode(message)?, &response, revision) {
-        on_deletion(deletion);
+        on_deletion(deletion).await;
     }
 
     encode_with_reservation(response, reservation)

@@ -17,11 +17,13 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const INTERVALS_MAX: u32 = 30;
 
 impl MemberHandle {
-    /// Notes a client's deletion, and audits it in the background if it is large, alone or as part of a series.
-    pub fn record_deletion(&self, user: &str, from: Option<IpAddr>, deletion: Deletion) {
+    /// Notes a client's deletion. A large one is audited before this returns, so that its event is as durable as the
+    /// acknowledged deletion. A series of small ones is audited when it ends.
+    pub async fn record_deletion(&self, user: &str, from: Option<IpAddr>, deletion: Deletion) {
         let client = (user.to_owned(), from);
         if deletion.keys >= LARGE_KEYS {
-            tokio::spawn(self.clone().audit_deletion(client, deletion));
+            // The task continues if the client cancels its call. It fails only if the member is stopping.
+            _ = tokio::spawn(self.clone().audit_deletion(client, deletion)).await;
             return;
         }
 
