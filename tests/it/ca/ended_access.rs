@@ -57,6 +57,24 @@ fn member_that_missed_a_revocation_makes_no_change_for_its_holder() {
     let status = until(|| admin_status(behind, &ada, "GET /admin/v1/status", ""));
     assert_eq!(status, 200);
 
+    // It does nothing else for their holders. With a quorum, these requests would fail for another reason.
+    std::thread::scope(|scope| {
+        for (request, body) in [
+            (
+                "POST /admin/v1/notifications/channels/test",
+                r#"{"name": "none"}"#,
+            ),
+            ("POST /admin/v1/backups/view", "{}"),
+            ("GET /admin/v1/backups/download?name=none", ""),
+        ] {
+            let (behind, ada) = (&*behind, &ada);
+            scope.spawn(move || {
+                let status = until(|| admin_status(behind, ada, request, body));
+                assert_eq!(status, 503, "{request}");
+            });
+        }
+    });
+
     // Several requests wait when the quorum returns.
     let is_done = AtomicBool::new(false);
     let create_tokens = || {

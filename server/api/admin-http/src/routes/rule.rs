@@ -47,9 +47,20 @@ pub(crate) enum RouteAccess {
     Administrator,
 }
 
+/// What a handler reads or changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reach {
+    /// Only what the members have in their own state and memory. It is served without a quorum, so that an outage can be
+    /// diagnosed.
+    OwnState,
+    /// Anything else. A quorum must confirm the caller, whose revocation a member that is cut off would have missed.
+    Beyond,
+}
+
 /// Parses a request whose body may have up to this many bytes, and responds to it.
-type Serve =
-    dyn Fn(Call, Uri, usize) -> BoxFuture<'static, Result<Response, AdminError>> + Send + Sync;
+type Serve = dyn Fn(Call, Uri, usize, Reach) -> BoxFuture<'static, Result<Response, AdminError>>
+    + Send
+    + Sync;
 
 /// Endpoint with its access rule and its handler.
 pub(crate) struct RouteRule {
@@ -59,6 +70,7 @@ pub(crate) struct RouteRule {
     body_bytes_max: fn(&ConsoleState) -> usize,
     /// True if the handler changes nothing but the audit log, so that it can be dropped and started again.
     is_read_only: bool,
+    reach: Reach,
     serve: Box<Serve>,
 }
 
@@ -69,11 +81,18 @@ where
     H: Handler<Context, E::Request, Output: Reply<E::Response>>,
 {
     const { assert!(!matches!(E::ROUTE.input, Input::Post), "use with_body") };
-    let serve = move |call: Call, uri, _| {
+    let serve = move |call: Call, uri, _, reach| {
         let query =
             Query::try_from_uri(&uri).map_err(|error| AdminError::invalid(error.body_text()));
         async move {
-            confirm(&call.console.gate, &call.caller, &call.peer, E::ROUTE.input).await?;
+            confirm(
+                &call.console.gate,
+                &call.caller,
+                &call.peer,
+                E::ROUTE.input,
+                reach,
+            )
+            .await?;
             let output = handler.handle(call, query?.0).await?;
             output.reply().await
         }
@@ -86,6 +105,11 @@ where
         docs: |route| E::Response::describe(route).query::<E::Request>(),
         body_bytes_max: |_| 0,
         is_read_only: E::ROUTE.input == Input::Get,
+        reach: if E::ROUTE.input == Input::Get {
+            Reach::OwnState
+        } else {
+            Reach::Beyond
+        },
         serve: Box::new(serve),
     }
 }
@@ -97,10 +121,17 @@ where
     H: Handler<Context, E::Request, Output: Reply<E::Response>>,
 {
     const { assert!(matches!(E::ROUTE.input, Input::Post), "use with_query") };
-    let serve = move |mut call: Call, _, bytes_max| {
+    let serve = move |mut call: Call, _, bytes_max, reach| {
         async move {
             let request = read_json(&call.headers, mem::take(&mut call.body), bytes_max).await?;
-            confirm(&call.console.gate, &call.caller, &call.peer, E::ROUTE.input).await?;
+            confirm(
+                &call.console.gate,
+                &call.caller,
+                &call.peer,
+                E::ROUTE.input,
+                reach,
+            )
+            .await?;
             let output = handler.handle(call, request).await?;
             output.reply().await
         }
@@ -113,6 +144,12 @@ where
         docs: |route| E::Response::describe(route).body::<E::Request>(),
         body_bytes_max: |_| FORM_BYTES_MAX,
         is_read_only: false,
+        // Signing in needs no quorum.
+        reach: if access == RouteAccess::Public {
+            Reach::OwnState
+        } else {
+            Reach::Beyond
+        },
         serve: Box::new(serve),
     }
 }
@@ -123,8 +160,12 @@ async fn confirm(
     caller: &ConsoleCaller,
     peer: &ConnectionInfo,
     input: Input,
+    reach: Reach,
 ) -> Result<(), AdminError> {
-    let confirmed = gate.member.confirm_admission(input != Input::Get).await;
+    let confirmed = match reach {
+        Reach::OwnState => gate.member.confirm_admission(input != Input::Get).await,
+        Reach::Beyond => gate.member.confirm_admission_by_quorum().await,
+    };
     confirmed.map_err(AdminError::from)?;
 
     let has_session = matches!(caller, ConsoleCaller::SignedIn(_) | ConsoleCaller::Idle(_));
@@ -147,6 +188,15 @@ impl RouteRule {
     pub(super) fn read_only(self) -> Self {
         Self {
             is_read_only: true,
+            reach: Reach::OwnState,
+            ..self
+        }
+    }
+
+    /// Declares that the handler of a query returns data from outside the cluster.
+    pub(super) fn reading_outside(self) -> Self {
+        Self {
+            reach: Reach::Beyond,
             ..self
         }
     }
@@ -197,7 +247,7 @@ impl RouteRule {
                 headers: headers.clone(),
                 body: charged_body::receive(body),
             };
-            let serving = (self.serve)(call, uri.clone(), bytes_max);
+            let serving = (self.serve)(call, uri.clone(), bytes_max, self.reach);
             async move {
                 let response = serving.await?;
                 if should_compress {

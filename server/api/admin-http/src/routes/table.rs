@@ -122,7 +122,7 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_body(TestBackupTarget, Root, backups::handlers::test).accepting(|_| backups::handlers::TEST_BYTES_MAX),
     with_body(GenerateRecoveryKey, Root, backups::handlers::recovery_key),
     with_body(RequestBackup, Root, backups::handlers::snapshot),
-    with_query(DownloadBackup, Root, backups::handlers::download),
+    with_query(DownloadBackup, Root, backups::handlers::download).reading_outside(),
     with_body(OpenBackup, Root, backups::browse::open),
     with_query(GetBackupView, Root, backups::browse::status),
     with_body(CloseBackup, Root, backups::browse::close),

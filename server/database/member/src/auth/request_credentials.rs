@@ -140,6 +140,18 @@ impl MemberHandle {
         is_listed && (self.shared.keys.source().is_none() || self.ca_state().is_initialized())
     }
 
+    /// Like [`Self::confirm_admission`], for a request that reaches beyond this member's state. A member that has missed
+    /// a revocation has nothing that was written after it, but the backups and the notification channels may.
+    ///
+    /// # Errors
+    /// Fails if the credentials are no longer accepted, or there is no quorum to confirm them.
+    pub async fn confirm_admission_by_quorum(&self) -> Result<(), Error> {
+        if Admission::current().admitted.is_none() {
+            return Ok(());
+        }
+        self.read_barrier_across_elections().await
+    }
+
     /// Checks the credentials of the current task's request against the cluster's latest state, before it is served.
     /// `is_change` is false for a request that only reads.
     ///
