@@ -51,6 +51,12 @@ fn owner_keeps_its_lease_through_a_restart() {
     member.restart();
     applications.assert_protected(&member, &lease);
 
+    let listed = member.run_ok(&["app", "list", "shop", "--json"]);
+    assert!(
+        listed.contains(r#""leases": 2"#),
+        "they count toward its share: {listed}"
+    );
+
     let run =
         |files, line: String| succeeded(&member.etcdctl(files, &Vec::from_iter(line.split(' '))));
     run(&other, format!("put /other/x 1 --lease={lease}")).expect("as in etcd");
@@ -63,8 +69,10 @@ fn owner_keeps_its_lease_through_a_restart() {
     }
 
     member.run_ok(&["app", "remove", "shop"]);
-    let left = member.run_ok(&["ctl", "lease", "list"]);
-    assert!(!left.contains(&unused), "{left}");
+    until(|| {
+        let left = member.run_ok(&["ctl", "lease", "list"]);
+        (!left.contains(&unused)).then_some(()).ok_or(left)
+    });
 }
 
 #[test]

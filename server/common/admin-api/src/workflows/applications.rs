@@ -74,7 +74,7 @@ pub struct Activity {
     pub requests_per_s: f64,
     /// Open watchers.
     pub watchers: u64,
-    /// Leases that it was granted. The responding member forgets their owners when it restarts.
+    /// Leases that it was granted. Without the cluster CA, only those since the responding member has started.
     pub leases: u64,
     /// Size of the latest versions of the keys that it may write, in bytes; `None` if it may write none, or if they are still
     /// being measured.
