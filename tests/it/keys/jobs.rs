@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use kvorum_tests::cli::{Host, output, succeeded};
+use kvorum_tests::cli::{Host, output, succeeded, text};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 
@@ -81,6 +81,51 @@ fn printed_commands_that_turn_on_authentication_name_their_cluster() {
     let warnings = String::from_utf8_lossy(&added.stderr);
     for command in ["root --no-password", "grant-role root root", "auth enable"] {
         assert!(warnings.contains(&format!("{command} --")), "{warnings}");
+    }
+}
+
+#[test]
+fn advice_in_results_and_errors_names_the_cluster_and_data_stays() {
+    let dir = TestDir::new("keys-printed-advice");
+    let member = Member::with_ca(&dir, "a").started();
+    let ada = member.issue(&dir.path().join("ada"), "ada", &["--admin"]);
+    let remotely = |args: &[&str]| {
+        let mut command = Host::LOCAL.kvorum(args);
+        command.env("KVORUM_ENDPOINTS", member.url());
+        text(&output(command.args(ada.flags())))
+    };
+
+    // The client's result, its own error, and an error of the member.
+    for (line, advice) in [
+        ("app list", "app add NAME --prefix PREFIX"),
+        ("backup now", "backup setup"),
+        ("token revoke nonsense", "token list"),
+    ] {
+        let args = Vec::from_iter(line.split(' '));
+        let printed = text(&member.run_cli(&args));
+        assert!(
+            printed.contains(&format!("`kvorum {advice} --data-dir /")),
+            "{printed}"
+        );
+
+        let printed = remotely(&args);
+        let start = format!("`kvorum {advice} --endpoints {} --cacert /", member.url());
+        assert!(printed.contains(&start), "{printed}");
+    }
+
+    let printed = remotely(&["member", "remove", "nobody", "--yes"]);
+    let advice = printed
+        .split('`')
+        .find_map(|part| part.strip_prefix("kvorum "));
+    let advice = advice.expect("names a command");
+    let members = run_as_printed(advice).expect("runs");
+    assert!(members.contains(&member.url()), "{members}");
+
+    let quoted = "/f/`kvorum status`";
+    member.run_ok(&["put", quoted, quoted]);
+    for line in ["keys list /f/", "keys export /f/", "get --prefix /f/"] {
+        let printed = run(&member, line).expect(line);
+        assert!(printed.contains("`kvorum status`"), "{printed}");
     }
 }
 

@@ -91,7 +91,7 @@ async fn full_index_is_critical_and_the_advised_command_frees_it() {
 
     let refused = text(&member.run_cli(&["del", "--prefix", "/a/"]));
     assert!(
-        refused.contains("`kvorum keys delete-prefix PREFIX`"),
+        refused.contains("`kvorum keys delete-prefix PREFIX --data-dir "),
         "{refused}"
     );
     member.run_ok(&["keys", "delete-prefix", "/a/"]);

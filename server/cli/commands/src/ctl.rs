@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::Command;
 use kvorum_admin_api::endpoints;
 use kvorum_admin_api::health::{Severity, summarize};
-use kvorum_ctl::{EndpointOptions, FindEndpoints};
+use kvorum_ctl::{CompleteAdvice, EndpointOptions, FindEndpoints};
 use kvorum_daemon::error_chain::error_chain;
 
 use crate::client::{AdminClient, ClientError, find_endpoints, local_data_dir};
@@ -59,7 +59,10 @@ pub(crate) fn commands() -> Vec<Command> {
 }
 
 /// Runs the command if it is one of etcdctl's. These have their own parser, to match etcdctl's errors and exit codes.
-pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Option<ExitCode> {
+pub(crate) fn run(
+    args: impl Iterator<Item = OsString>,
+    complete: CompleteAdvice,
+) -> Option<ExitCode> {
     let args = ctl_args(args.collect())?;
     let find: FindEndpoints =
         |access| find_endpoints(access).map_err(|error| error_chain(&error).into());
@@ -67,6 +70,7 @@ pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Option<ExitCode> {
         args,
         find,
         explain_failure,
+        complete,
     ))
 }
 
@@ -97,6 +101,13 @@ fn explain_failure(options: &EndpointOptions) -> Option<String> {
     Some(escape_for_terminal(&cause.replace('\n', ". ")))
 }
 
+/// Returns `true` if `kvorum WORD` is one of etcdctl's commands.
+pub(crate) fn is_command(word: &str) -> bool {
+    SHORTCUTS.iter().any(|(name, _)| *name == word)
+        || UNLISTED_SHORTCUTS.contains(&word)
+        || [COMPACT, "ctl"].contains(&word)
+}
+
 /// Returns the arguments for etcdctl's parser, starting with the program name.
 fn ctl_args(mut args: Vec<OsString>) -> Option<Vec<OsString>> {
     let program = args
@@ -110,10 +121,7 @@ fn ctl_args(mut args: Vec<OsString>) -> Option<Vec<OsString>> {
     let command = args.get(1)?.to_str()?;
     if command == "ctl" {
         args.splice(..2, ["kvorum ctl".into()]);
-    } else if SHORTCUTS.iter().any(|(name, _)| *name == command)
-        || UNLISTED_SHORTCUTS.contains(&command)
-        || command == COMPACT
-    {
+    } else if is_command(command) {
         args[0] = "kvorum".into();
     } else {
         return None;

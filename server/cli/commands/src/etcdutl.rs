@@ -157,7 +157,7 @@ impl RestoreFlags {
         let bump_revision = self.bump_revision.unwrap_or(0);
         if self.mark_compacted != (bump_revision > 0) {
             bail!(UsageError(
-                "--mark-compacted and a --bump-revision above 0 require each other"
+                "--mark-compacted and a --bump-revision above 0 require each other".to_owned()
             ));
         }
 

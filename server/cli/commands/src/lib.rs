@@ -4,11 +4,16 @@
 //! Start reading at [`run`], and at `Command` for the list of subcommands. Each module defines its arguments and a `run`
 //! method, which usually returns the text for standard output.
 
-#[macro_use(eprintln)]
-extern crate kvorum_ctl;
+/// Replaces the standard macro: see [`advice`] and [`kvorum_ctl::print_to_stderr`].
+macro_rules! eprintln {
+    ($($argument:tt)*) => {
+        $crate::print_to_stderr(&format!($($argument)*))
+    };
+}
 
 mod access;
 mod admin;
+mod advice;
 mod app;
 mod backup;
 mod ca;
@@ -87,7 +92,7 @@ fn parse_and_run() -> Outcome {
     if let Some(exit) = etcdutl::run(std::env::args_os(), cli::exit_with) {
         return Outcome::Exit(exit.into());
     }
-    if let Some(exit) = ctl::run(std::env::args_os()) {
+    if let Some(exit) = ctl::run(std::env::args_os(), advice::complete_for_ctl) {
         return Outcome::Exit(exit);
     }
 
@@ -198,8 +203,8 @@ impl Command {
             Self::Doctor(args) => exit_code(args.run()),
             Self::Logs(args) => exit_code(args.run()),
             Self::Member(command) => command.run(),
-            Self::Events(args) => report(args.run()),
-            Self::Config(command) => report(command.run()),
+            Self::Events(args) => report_data(args.run()),
+            Self::Config(command) => report_data(command.run()),
             Self::Notify(command) => report(command.run()),
             Self::Upgrade(args) => report(args.run()),
             Self::Access(args) => report(args.run()),
@@ -209,6 +214,7 @@ impl Command {
             Self::Ca(command) => report(command.run()),
             Self::Snapshot(command) => report(command.run()),
             Self::Keys(command) => exit_code(command.run()),
+            Self::Backup(command @ backup::BackupCommand::Browse(_)) => report_data(command.run()),
             Self::Backup(command) => report(command.run()),
             Self::Restore(args) => report(args.run()),
             Self::Migrate(command) => report(command.run()),
@@ -231,7 +237,10 @@ fn read_settings(flags: &Flags) -> Result<HostSettings> {
     } else {
         config::read(flags.clone(), std::env::vars_os())
     };
-    Ok(read.map_err(InvalidSettings)?)
+
+    let settings = read.map_err(InvalidSettings)?;
+    advice::note_data_dir(&settings.data_dir);
+    Ok(settings)
 }
 
 /// Writes to standard output, ignoring errors such as a closed pipe.
@@ -240,8 +249,22 @@ pub(crate) fn print(text: &str) -> ProcessExit {
     ProcessExit::Success
 }
 
+/// Like [`print`], for a message that may name commands.
+pub(crate) fn print_advice(text: &str) -> ProcessExit {
+    print(&advice::complete_output(text))
+}
+
+fn print_to_stderr(line: &str) {
+    kvorum_ctl::print_to_stderr(&advice::complete(line));
+}
+
 /// Prints a command's output or error and returns the exit code.
 fn report(result: Result<String>) -> ProcessExit {
+    report_data(result.map(|output| advice::complete_output(&output)))
+}
+
+/// Like [`report`], for output that consists of users' text.
+fn report_data(result: Result<String>) -> ProcessExit {
     exit_code(result.map(|output| print_output(&output)))
 }
 
@@ -274,7 +297,7 @@ pub(crate) fn exit_code(result: Result<ProcessExit>) -> ProcessExit {
 /// Mistake in a command line that the parser cannot detect. It has the exit code of those that it does detect.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct UsageError(&'static str);
+struct UsageError(String);
 
 fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::runtime::Builder::new_current_thread()

@@ -305,7 +305,7 @@ fn describe(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -
          2. verify the data with your clients, and save a snapshot\n\
          3. for each other host, run here: kvorum token create --data-dir {dir}\n   \
             then run the printed command on that host, with --replace-files; hosts in the members setting need only \
-            `kvorum recover set-aside` before they start; in a cluster without certificates, run that too, and etcdctl member add\n",
+            `kvorum recover set-aside` there before they start; in a cluster without certificates, run that too, and etcdctl member add\n",
         recovered.member_id.0,
         recovered.cluster_id.0,
         recovered.old_cluster_id.0,

@@ -400,7 +400,7 @@ pub(crate) fn create_first_member(
     let settings = read_settings(flags)?;
     // The host may also run a member of the original cluster, which commands reach by default.
     let connection = ConnectionFlags::local(&settings.data_dir);
-    let output = connection.add_to_advice(&create(&settings)?);
+    let output = create(&settings)?;
     Ok(format!(
         "{output}This is a new cluster: keep the members of the original one stopped, or both may accept writes.\n\
          Start this member with the same settings, then add the others:\n{}",
@@ -410,7 +410,7 @@ pub(crate) fn create_first_member(
 
 fn join_instructions(settings: &HostSettings, connection: &ConnectionFlags) -> String {
     if settings.formation.is_some() {
-        return "  on the other hosts in the members setting, run `kvorum recover set-aside` and start kvorum; they join by \
+        return "  run `kvorum recover set-aside` on the other hosts in the members setting, and start kvorum; they join by \
                 themselves\n"
             .to_owned();
     }

@@ -64,7 +64,7 @@ impl SaveArgs {
     pub(crate) fn run(self) -> Result<String> {
         if self.cluster.explicit_urls().len() > 1 {
             bail!(UsageError(
-                "--endpoints: a snapshot is taken from one member; specify a single URL"
+                "--endpoints: a snapshot is taken from one member; specify a single URL".to_owned()
             ));
         }
 

@@ -19,7 +19,7 @@ use crate::output::escape::escape_for_terminal;
 use crate::output::report::JsonFlag;
 use crate::output::table::columns;
 use crate::output::terminal::{self, Tone, fit};
-use crate::{print, service};
+use crate::{print_advice, service};
 
 /// Number of outages that are listed. `kvorum events` has the earlier ones.
 const OUTAGES_SHOWN: usize = 3;
@@ -63,9 +63,7 @@ impl StatusArgs {
         };
         let split = self.find_split()?;
 
-        let flags = self.cluster.advice_flags()?;
-        let describe = |report: &StatusReport| flags.add_to_advice(&describe(report));
-        print(&self.json.render(&report, describe)?);
+        print_advice(&self.json.render(&report, describe)?);
 
         if let Some(split) = split {
             eprintln!("kvorum: {}", escape_for_terminal(&split));
@@ -153,7 +151,7 @@ fn find_split(views: &[(String, Overview)]) -> Option<String> {
                 format!(
                     "{a} and {b} have the same cluster ID, but separate data: their data directories are copies of \
                      one member, as from a disk image\nKeep one. Stop the other, and join it with a token from \
-                     `kvorum token create` and --replace-files"
+                     `kvorum token create` on the first, and --replace-files"
                 )
             })
         }

@@ -51,7 +51,8 @@ pub use feed::{Feed, FeedUpdate, follow_prefix};
 pub use output::go_text::format_bytes;
 pub use output::table::format_table;
 pub use session::{
-    Client, Credentials, EndpointOptions, ExplainFailure, FindEndpoints, credentials,
+    Client, CompleteAdvice, Credentials, EndpointOptions, ExplainFailure, FindEndpoints,
+    credentials,
 };
 pub use signals::{Signals, exit_on_signal_as_pid_1, leave_signals_to_handlers};
 pub use stderr::{print_to_stderr, without_secrets};

@@ -44,27 +44,23 @@ pub(super) fn add(args: &AddArgs, client: &AdminClient) -> Result<String> {
         password: true,
         ttl_s: None,
     };
-    save(
-        client,
-        &client.call(endpoints::CreateApplication, &request)?,
-        &output,
-    )
+    let credentials = client.call(endpoints::CreateApplication, &request)?;
+    save(&credentials, &output)
 }
 
 /// Completes a repeated command, and says what is still missing.
 fn confirm_existing(name: &str, client: &AdminClient) -> Result<String> {
     let response = client.get(endpoints::ListApplications)?;
-    warn(client, response.auth_warning.iter());
-    warn(client, response.password_requirements.iter());
+    warn(response.auth_warning.iter());
+    warn(response.password_requirements.iter());
     Ok(format!(
         "application {name} exists as requested; nothing changed\n"
     ))
 }
 
-fn warn<'a>(client: &AdminClient, warnings: impl Iterator<Item = &'a String>) {
+fn warn<'a>(warnings: impl Iterator<Item = &'a String>) {
     for warning in warnings {
-        let warning = client.flags.add_to_advice(&escape_for_terminal(warning));
-        eprintln!("warning: {warning}");
+        eprintln!("warning: {}", escape_for_terminal(warning));
     }
 }
 
@@ -75,21 +71,14 @@ pub(super) fn renew(client: &AdminClient, name: &str, dir: PathBuf) -> Result<St
         name: name.to_owned(),
         ttl_s: None,
     };
-    save(
-        client,
-        &client.call(endpoints::ReissueCredentials, &request)?,
-        &output,
-    )
+    let credentials = client.call(endpoints::ReissueCredentials, &request)?;
+    save(&credentials, &output)
 }
 
-fn save(
-    client: &AdminClient,
-    credentials: &ApplicationCredentials,
-    output: &OutputDir,
-) -> Result<String> {
+fn save(credentials: &ApplicationCredentials, output: &OutputDir) -> Result<String> {
     output.write(credentials)?;
 
-    warn(client, credentials.warnings.iter());
+    warn(credentials.warnings.iter());
     Ok(format_usage(credentials, output))
 }
 

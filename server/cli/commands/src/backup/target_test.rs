@@ -37,7 +37,7 @@ pub(super) fn run(client: &AdminClient, json: JsonFlag) -> Result<String> {
     let has_passed = results.iter().all(|result| result.error.is_none());
     let output = json.render(&results, |_| format!("{text}\n"))?;
     if json.is_set && !has_passed {
-        crate::print(&output);
+        crate::print_advice(&output);
     }
     ensure!(has_passed, "the connection test failed\n{text}");
 

@@ -98,7 +98,7 @@ impl CaCommand {
                 let client = cluster.client()?;
                 json.render(&ca_status(&client)?, |status| {
                     let rotation = rotation_status::format_status(status.rotation.as_ref());
-                    format_status(status) + &client.flags.add_to_advice(&rotation)
+                    format_status(status) + &rotation
                 })
             }
             Self::Rotate(args) => rotate(&args),
@@ -119,8 +119,8 @@ fn create(settings: &HostSettings) -> Result<String> {
 
     Ok(format!(
         "created the certificate authority for trust domain {domain} and this member's certificates in {}\n\n\
-         Start this member with the same settings. Then, for each other member, run on this host: kvorum token create \
-         --role rejoin --member ID\n",
+         Start this member with the same settings. Then, for each other member, run `kvorum token create \
+         --role rejoin --member ID` on this host.\n",
         settings.data_dir.join(PKI).display()
     ))
 }
@@ -176,10 +176,7 @@ fn rotate(args: &RotateArgs) -> Result<String> {
 
     // The rotation has started, so a failure of this request does not make the command one.
     Ok(match ca_status(&client) {
-        Ok(status) => {
-            let rotation = rotation_status::format_status(status.rotation.as_ref());
-            client.flags.add_to_advice(&rotation)
-        }
+        Ok(status) => rotation_status::format_status(status.rotation.as_ref()),
         Err(error) => format!("request accepted; failed to get the progress: {error}\n"),
     })
 }

@@ -7,7 +7,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::{Shell, generate};
 use kvorum_settings::host_settings;
 use kvorum_v3rpc::SERVER_VERSION;
@@ -74,6 +74,19 @@ pub(crate) struct ServeArgs {
 /// Parses the command line. Exits the process after printing help or a usage error.
 pub(crate) fn parse() -> CliCommand {
     try_parse(std::env::args_os()).unwrap_or_else(|error| exit_with(error))
+}
+
+/// Returns the definition and the arguments of the subcommand that this process runs.
+pub(crate) fn invocation() -> Option<(clap::Command, ArgMatches)> {
+    let mut command = Cli::command();
+    let args = join_bool_values(std::env::args_os());
+    let mut matches = command.clone().try_get_matches_from(args).ok()?;
+
+    while let Some((name, arguments)) = matches.remove_subcommand() {
+        command = command.find_subcommand(name)?.clone();
+        matches = arguments;
+    }
+    Some((command, matches))
 }
 
 /// Prints help or a usage error, and exits the process.
@@ -165,7 +178,7 @@ pub(crate) fn write_man_pages(dir: &Path) -> Result<()> {
 }
 
 /// Adds etcdctl's commands and `etcd` for help and completions only: `main` dispatches them before this parser runs.
-fn command() -> clap::Command {
+pub(crate) fn command() -> clap::Command {
     let etcd = clap::Command::new("etcd")
         .about("Run a member with etcd's flags, environment variables and configuration file")
         .after_help("Run `kvorum etcd --help` for the flags.");

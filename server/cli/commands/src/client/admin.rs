@@ -25,7 +25,6 @@ use tokio::time::timeout;
 use tonic::Code;
 
 use super::local_member;
-use super::printed_command::ConnectionFlags;
 use crate::output::escape::escape_for_terminal;
 
 /// Failed request. The message includes the recommended action.
@@ -97,8 +96,6 @@ pub(crate) struct AdminClient {
     token: Mutex<Option<String>>,
     /// True until a response from a member without a leader has been warned of.
     warns_if_stale: AtomicBool,
-    /// Flags for the commands that advice about this cluster names.
-    pub(crate) flags: ConnectionFlags,
 }
 
 impl AdminClient {
@@ -113,12 +110,7 @@ impl AdminClient {
             credentials,
             token: Mutex::default(),
             warns_if_stale: AtomicBool::new(false),
-            flags: ConnectionFlags::default(),
         }
-    }
-
-    pub(super) fn with_flags(self, flags: ConnectionFlags) -> Self {
-        Self { flags, ..self }
     }
 
     /// Makes the client warn once if a member without a leader responds. For commands that print replicated data.
@@ -153,6 +145,17 @@ impl AdminClient {
             Input::Get | Input::Upload => Vec::new(),
         };
         self.upload(endpoint, request, &body.into())
+    }
+
+    /// Sends a query whose response has no content, without blocking.
+    pub(crate) async fn notify<E: ApiEndpoint<Response = Empty>>(
+        &self,
+        endpoint: E,
+        query: &E::Request,
+    ) -> Result<(), ClientError> {
+        let path = endpoint.url(query);
+        self.request(&E::ROUTE, &path, &Bytes::new(), &mut io::sink())
+            .await
     }
 
     /// Sends a request that has no parameters.
@@ -320,11 +323,7 @@ impl AdminClient {
                 } else {
                     ""
                 };
-                let mut message = lines.join("\n");
-                // The advice of a host that cannot serve is meant for the other hosts.
-                if code != ErrorCode::Unavailable {
-                    message = self.flags.add_to_advice(&message);
-                }
+                let message = lines.join("\n");
                 let message = format!("{prefix}{}", message.trim_start_matches(prefix));
                 Err(ClientError::Rejected { code, message })
             }

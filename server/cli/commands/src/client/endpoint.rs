@@ -106,15 +106,13 @@ impl EndpointArgs {
     /// Returns a client of the admin API.
     pub(crate) fn client(&self) -> Result<AdminClient> {
         if !self.is_local()? {
-            let client = AdminClient::new(None, self.resolve()?, self.credentials()?);
-            return Ok(client.with_flags(self.advice_flags()?));
+            return Ok(AdminClient::new(None, self.resolve()?, self.credentials()?));
         }
 
         // While the local member is down, its certificate still reaches the others. Errors concern only that fallback.
         let mut others = self.resolve().unwrap_or_default();
         others.retain(|endpoint| endpoint.cert.is_some());
-        let client = AdminClient::new(Some(self.data_dir()), others, None);
-        Ok(client.with_flags(self.advice_flags()?))
+        Ok(AdminClient::new(Some(self.data_dir()), others, None))
     }
 
     /// Returns the flags that select this cluster and user in any shell.
@@ -122,17 +120,14 @@ impl EndpointArgs {
         if self.is_local()? {
             return Ok(ConnectionFlags::local(&self.data_dir()));
         }
-
-        let user = self.credentials()?.map(|(name, _)| name);
-        Ok(ConnectionFlags::remote(&self.resolve()?, user.as_deref()))
+        self.advice_flags()
     }
 
     /// Like [`Self::connection_flags`], but empty if nothing has selected a cluster, which keeps advice short.
     pub(crate) fn advice_flags(&self) -> Result<ConnectionFlags> {
-        if self.is_local()? && self.data_dir.is_none() && !is_set(DATA_DIR_VARIABLE) {
-            return Ok(ConnectionFlags::default());
-        }
-        self.connection_flags()
+        let profile = read_profile(self.data_dir.as_deref())?;
+        let user = self.login.as_deref().or(profile.user.as_deref());
+        advice_flags(&self.flags(), user.and_then(|user| user.split(':').next()))
     }
 
     /// Returns where the command finds its cluster: a data directory, or URLs.
@@ -142,6 +137,27 @@ impl EndpointArgs {
         }
         Ok(Vec::from_iter(self.resolve()?.iter().map(Endpoint::url)).join(", "))
     }
+}
+
+/// Returns the flags that select the same cluster as `options` in any shell; none if nothing has selected a cluster.
+pub(crate) fn advice_flags(
+    options: &EndpointOptions,
+    user: Option<&str>,
+) -> Result<ConnectionFlags> {
+    let user = user.filter(|user| !user.is_empty());
+    Ok(match local_data_dir(options) {
+        None => ConnectionFlags::remote(&find_endpoints(options)?, user),
+        Some(_) if options.data_dir.is_none() && !is_set(DATA_DIR_VARIABLE) => {
+            ConnectionFlags::default()
+        }
+        Some(data_dir) => ConnectionFlags::local(&data_dir),
+    })
+}
+
+/// Returns `true` if a command without flags reaches the member in this directory, in this shell and in a new one.
+pub(crate) fn is_default_member(data_dir: &Path) -> bool {
+    data_dir == default_data_dir()
+        && local_data_dir(&EndpointOptions::default()).as_deref() == Some(data_dir)
 }
 
 /// Renames the connection flag `--user` to `--login`, for a command that has a `--user` of its own.

@@ -12,6 +12,7 @@ mod profile;
 pub(crate) use admin::{AdminClient, ClientError, warn_if_stale};
 pub(crate) use ca_status::ca_status;
 pub(crate) use endpoint::{
-    EndpointArgs, find_endpoints, local_data_dir, rename_user_flag, split_list,
+    EndpointArgs, advice_flags, find_endpoints, is_default_member, local_data_dir,
+    rename_user_flag, split_list,
 };
 pub(crate) use printed_command::ConnectionFlags;

@@ -188,7 +188,7 @@ fn timer_name(dir: &Path) -> String {
 /// Returns instructions for enabling automatic renewal of the certificates in `dir`.
 pub(super) fn timer_hint(dir: &Path, command: &str) -> String {
     format!(
-        "\nTo renew it automatically, run `kvorum {command} renew` daily in its directory. With the kvorum package:\n  \
+        "\nTo renew it automatically, run `kvorum {command} renew` in its directory every day. With the kvorum package:\n  \
          systemctl enable --now {}\n",
         shell_quote(&timer_name(dir))
     )

@@ -26,7 +26,7 @@ use crate::output::file::output_file_parser;
 use crate::output::report::JsonFlag;
 use crate::output::terminal::{self, Tone, fit};
 use crate::setting_flags::SettingFlags;
-use crate::{print, read_settings, service};
+use crate::{print, print_advice, read_settings, service};
 
 /// First line of the report. The settings of a running member cannot be read, so they may differ from those checked.
 const HEADER: &str = "checked with the settings passed to this command (flags, KVORUM_ variables, --config); they must \
@@ -117,7 +117,7 @@ impl DoctorArgs {
             Some(_) => report_for_terminal(&lines),
             None => report(&lines),
         };
-        print(&self.json.render(&findings, describe)?);
+        print_advice(&self.json.render(&findings, describe)?);
 
         if let Some(path) = &self.bundle {
             let missing = bundle::write(

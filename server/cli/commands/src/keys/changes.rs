@@ -88,7 +88,8 @@ fn describe(list: &ChangeList, prefix: &[u8]) -> Result<String> {
         let names = name_keys(named.map(|busy| busy.key.bytes()), list.constant_count);
         writeln!(
             notes,
-            "Keys that change constantly are not listed in full; see `kvorum keys history` for {names}."
+            "Keys that change constantly are not listed in full; see `{}` for {names}.",
+            crate::advice::command("keys history")
         )?;
     }
     if list.next.is_some() {

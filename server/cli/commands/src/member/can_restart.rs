@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::client::{AdminClient, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
 use crate::output::report::JsonFlag;
-use crate::{UsageError, print, service};
+use crate::{UsageError, print_advice, service};
 
 const AFTER_HELP: &str = "\
 A member can be restarted if its settings are valid, and all others are healthy and keep a quorum.
@@ -59,7 +59,7 @@ impl CanRestartArgs {
         let report =
             json!({ "member": member.name, "can_restart": blocker.is_none(), "reason": reason });
         let line = escape_for_terminal(&format!("{} {verdict}", member.name)) + "\n";
-        print(&self.json.render(&report, |_| line)?);
+        print_advice(&self.json.render(&report, |_| line)?);
         Ok(exit)
     }
 
@@ -85,6 +85,7 @@ impl CanRestartArgs {
         if !self.cluster.is_local()? {
             bail!(UsageError(
                 "specify the member's name or ID, because any of the endpoints may respond"
+                    .to_owned()
             ));
         }
 

@@ -12,7 +12,7 @@ use kvorum_types::Timestamp;
 use crate::client::{AdminClient, ca_status};
 use crate::output::escape::escape_for_terminal;
 use crate::output::time::parse_past;
-use crate::{confirm, print};
+use crate::{advice, confirm, print};
 
 pub(super) const HELP: &str = "\
 With --compromised, the command first shows the members, the administrators, the backup settings and
@@ -87,9 +87,8 @@ impl LockoutArgs {
         let text = describe_report(&review, &rejected, &report)?;
         let done = format!("member remove {} --compromised --done", review.member_id);
         Ok(format!(
-            "{}`kvorum status` warns until you run: {}\n",
-            client.flags.add_to_advice(&text),
-            client.flags.command(&done)
+            "{text}`kvorum status` warns until you run: {}\n",
+            advice::command(&done)
         ))
     }
 

@@ -23,6 +23,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use verify::VerifyArgs;
 
+use crate::advice;
 use crate::client::{AdminClient, EndpointArgs, split_list, warn_if_stale};
 use crate::join::{REJOIN_HELP, TokenArgs};
 use crate::output::confirm::YesFlag;
@@ -312,17 +313,16 @@ fn remove(target: &Target, yes: YesFlag) -> Result<String> {
     let id = target.change(endpoints::RemoveMember)?;
 
     let mut text = format!("member {id} is removed permanently and stops automatically\n");
-    let flags = target.cluster.advice_flags()?;
     if backup_member == Some(id) {
         text += &format!(
             "warning: it took the backups, so they have stopped. Join a member with the same name, or run:\n  {}\n",
-            flags.command("config set backup-member=NAME")
+            advice::command("config set backup-member=NAME")
         );
     }
     if ca.cluster_ca.is_some() {
         text += &format!(
             "Its disk still holds the key of the cluster CA. Wipe it, or if it is out of your control, run:\n  {}\n",
-            flags.command(&format!("member remove {id} --compromised"))
+            advice::command(&format!("member remove {id} --compromised"))
         );
     }
     if overview.identity.is_declared {

@@ -10,7 +10,9 @@ use kvorum_admin_api::notifications::{
 };
 use kvorum_admin_api::{Empty, Endpoint, Secret, endpoints, format};
 use kvorum_pki::{redact, text_file};
+use kvorum_types::shell_quote;
 
+use crate::advice;
 use crate::client::EndpointArgs;
 use crate::output::report::{JsonFlag, table};
 
@@ -111,8 +113,7 @@ impl NotifyCommand {
                         "channel {name} exists as requested; nothing changed\n"
                     ));
                 }
-                let flags = args.cluster.advice_flags()?;
-                let test = flags.command(&format!("notify test {name:?}"));
+                let test = advice::command(&format!("notify test {}", shell_quote(&name)));
                 Ok(format!("channel {name} is saved; test it with `{test}`\n"))
             }
             Self::Remove(args) => args

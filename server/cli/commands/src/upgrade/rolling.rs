@@ -13,7 +13,7 @@ use kvorum_settings::BACKUP_TARGET;
 
 use crate::backup::back_up;
 use crate::client::{AdminClient, ClientError};
-use crate::print;
+use crate::print_advice;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -87,7 +87,7 @@ impl UpgradeClient for BlockingClient<'_> {
     }
 
     fn report(&self, message: &str) {
-        print(&format!("{}\n", message.trim_end()));
+        print_advice(&format!("{}\n", message.trim_end()));
     }
 }
 

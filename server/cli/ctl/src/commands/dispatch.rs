@@ -24,7 +24,7 @@ use crate::failure::{ERROR, Failure};
 use crate::flags::{GlobalFlags, check_variables, like_etcdctl};
 use crate::guard;
 use crate::output::printer::print;
-use crate::session::{ExplainFailure, FindEndpoints, Session};
+use crate::session::{CompleteAdvice, ExplainFailure, FindEndpoints, Session};
 use crate::stderr::without_secrets;
 use crate::tips::with_tip;
 
@@ -133,9 +133,10 @@ pub fn run<S: SnapshotExtension>(
     args: Vec<OsString>,
     find: FindEndpoints,
     explain: ExplainFailure,
+    complete: CompleteAdvice,
 ) -> ExitCode {
-    let result =
-        guard::run_stage(&args).unwrap_or_else(|| execute::<S>(args, find, explain).map(|()| 0));
+    let result = guard::run_stage(&args)
+        .unwrap_or_else(|| execute::<S>(args, find, explain, complete).map(|()| 0));
     let failure = match result {
         Ok(code) => return ExitCode::from(code),
         Err(failure) => failure,
@@ -150,6 +151,7 @@ fn execute<S: SnapshotExtension>(
     args: Vec<OsString>,
     find: FindEndpoints,
     explain: ExplainFailure,
+    complete: CompleteAdvice,
 ) -> Result<(), Failure> {
     let name = args.first().map(|name| name.to_string_lossy().into_owned());
     let mut command = command::<S>().bin_name(name.unwrap_or_default());
@@ -178,6 +180,7 @@ fn execute<S: SnapshotExtension>(
 
     let session = Session::new(ctl.flags, find)?;
     let options = session.endpoint_options();
+    let login = session.flags.user.clone();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
@@ -187,6 +190,9 @@ fn execute<S: SnapshotExtension>(
         if let Some(cause) = failure.is_transient.then(|| explain(&options)).flatten() {
             failure.text += &format!("\n{cause}");
         }
+
+        let user = login.as_deref().and_then(|login| login.split(':').next());
+        failure.text = complete(&options, user, &failure.text);
         failure
     })
 }

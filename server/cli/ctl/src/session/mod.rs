@@ -55,6 +55,9 @@ pub type FindEndpoints = fn(&EndpointOptions) -> Result<Vec<Endpoint>, Box<dyn s
 /// is wrong. etcd's errors, such as "context deadline exceeded", name no cause.
 pub type ExplainFailure = fn(&EndpointOptions) -> Option<String>;
 
+/// Adds the connection and the user's name to the commands that an error message names.
+pub type CompleteAdvice = fn(&EndpointOptions, Option<&str>, &str) -> String;
+
 /// User name and password.
 pub type Credentials = (String, String);
 

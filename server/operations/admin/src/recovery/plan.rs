@@ -224,7 +224,7 @@ fn warnings(cluster: &ClusterView) -> Vec<String> {
     if !unreported.is_empty() {
         warnings.push(format!(
             "No log position from {unreported}, which may be stalled. Compare it with `kvorum \
-             recover inspect` before you recover."
+             recover inspect` on that host before you recover."
         ));
     }
 

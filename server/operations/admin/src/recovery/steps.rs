@@ -148,7 +148,7 @@ fn restore_step(host: Survivor<'_>, backup: &BackupReport) -> RecoveryStep {
 
     let Some(flags) = shell.setting_flags() else {
         let text = format!(
-            "Run `kvorum {args}` with this member's data directory, name and peer URLs.{notes}"
+            "Run `kvorum {args}` on that host, with this member's data directory, name and peer URLs.{notes}"
         );
         return host.step(text, Vec::new());
     };
@@ -244,7 +244,7 @@ fn join_with_token(first: Survivor<'_>, member: &Participant) -> [RecoveryStep; 
         .map(|report| Survivor { member, report });
     let known = survivor.and_then(|survivor| Some((survivor, survivor.shell().setting_flags()?)));
     let Some((survivor, flags)) = known else {
-        let text = "Run the `kvorum join` command that the previous step printed, and add `--replace-files`. \
+        let text = "Run the join command that the previous step printed, and add `--replace-files`. \
                     With the kvorum package, run it with sudo, which also starts the service. Otherwise, add the \
                     member's settings and then start it.";
         return [

@@ -7,6 +7,8 @@ use anyhow::{Result, ensure};
 use kvorum_admin_api::display::escaped;
 use kvorum_key_files::is_hidden;
 
+use crate::UsageError;
+
 /// Longest name of one file or directory on Linux, in bytes.
 const PART_BYTES_MAX: usize = 255;
 
@@ -18,9 +20,12 @@ pub(super) struct Selection {
 
 impl Selection {
     pub(super) fn new(prefix: &str, exclude: &[OsString]) -> Result<Self> {
+        // As usage errors, these keep systemd from restarting an exporter.
         ensure!(
             prefix.ends_with('/'),
-            "a directory needs a folder with its final slash, such as /shop/"
+            UsageError(
+                "a directory needs a folder with its final slash, such as /shop/".to_owned()
+            )
         );
 
         let excluded = Vec::from_iter(exclude.iter().map(|key| key.as_bytes().to_vec()));
@@ -28,9 +33,11 @@ impl Selection {
             // It would exclude nothing, and a secret that it was meant for would become a file.
             ensure!(
                 key.starts_with(prefix.as_bytes()),
-                "--exclude {}: specify the whole key, starting with {}",
-                escaped(key),
-                escaped(prefix.as_bytes())
+                UsageError(format!(
+                    "--exclude {}: specify the whole key, starting with {}",
+                    escaped(key),
+                    escaped(prefix.as_bytes())
+                ))
             );
         }
 
