@@ -166,6 +166,60 @@ async fn two_exporters_switch_once_per_good_deployment_while_the_leader_is_kille
 }
 
 #[test]
+fn each_read_of_masked_values_is_audited_before_it_becomes_a_file() {
+    let dir = TestDir::new("exporter-audit");
+    let member = Member::with_ca(&dir, "a").started();
+    let flags = ["--prefix=/f/", "--read-only"];
+    let application = member.issue(&dir.path().join("web"), "web", &flags);
+    member.run_ok(&["config", "set", r#"masked-prefixes=["/f/secret"]"#]);
+    member.run_ok(&["put", "/f/plain", "1"]);
+
+    let start = || {
+        let mut command = Host::LOCAL.kvorum(&FOLLOW);
+        command.current_dir(dir.path()).args(application.flags());
+        command.args(["--endpoints", &member.url()]);
+        Process::spawn(command, "exporter")
+    };
+    let audited = || {
+        let events = member.run_ok(&["events"]);
+        let lines = events
+            .lines()
+            .filter(|line| line.contains("by a file exporter"));
+        lines.filter(|line| line.contains("web")).count()
+    };
+
+    let exporter = start();
+    wait_for("plain=1", || exported(&dir));
+    assert_eq!(audited(), 0);
+
+    for (key, value, files, events) in [
+        ("/f/secret", "1", "plain=1 secret=1", 1),
+        ("/f/plain", "2", "plain=2 secret=1", 1),
+        ("/f/secret", "2", "plain=2 secret=2", 2),
+    ] {
+        member.run_ok(&["put", key, value]);
+        wait_for(files, || exported(&dir));
+        assert_eq!(audited(), events, "{files}");
+    }
+
+    terminate(exporter);
+    wait_log(&start(), "up to date");
+    assert_eq!(audited(), 3);
+}
+
+#[test]
+fn invalid_selection_is_a_usage_error_so_that_systemd_gives_up() {
+    let dir = TestDir::new("exporter-usage");
+    for selection in [&[""][..], &["/f"], &["/f/", "--exclude=a"]] {
+        let mut command = Host::LOCAL.kvorum(&["keys", "export", "--follow", "--out-dir=out"]);
+        command.current_dir(dir.path()).arg("--data-dir=none");
+
+        let result = output(command.args(selection));
+        assert_eq!(result.status.code(), Some(2), "{}", text(&result));
+    }
+}
+
+#[test]
 fn keys_that_cannot_be_files_are_skipped() {
     let dir = TestDir::new("exporter-names");
     let member = Member::plain(&dir).started();

@@ -39,6 +39,8 @@ pub struct FeedUpdate {
     pub events: Vec<Event>,
     /// The revision that all updates so far add up to; `None` while the feed has read only some of the keys.
     pub revision: Option<i64>,
+    /// The member that has sent it.
+    pub member: Option<Endpoint>,
 }
 
 /// Updates, and the failures between them, after each of which the feed reconnects. Dropping it stops the feed.
@@ -206,6 +208,7 @@ impl Reader {
             is_reset,
             events,
             revision: self.position.map(|position| position.revision),
+            member: self.endpoints.last().cloned(),
         };
         self.send(Ok(update)).await;
     }

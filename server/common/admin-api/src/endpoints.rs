@@ -27,8 +27,9 @@ use crate::plan::{ApplyPlanRequest, KeyPlan, PlanRequest};
 use crate::queries::{
     AccessQuery, AuditQuery, BackupFileQuery, BackupKeysQuery, BackupViewQuery, BulkChangeQuery,
     ChangeCheckQuery, ChangeQuery, ChangesQuery, CompactionQuery, CrlQuery, EventsQuery,
-    ExportQuery, HistoryQuery, ImportQuery, KeyQuery, KeysQuery, LeasesQuery, LogQuery,
-    PrefixQuery, ReviewQuery, RevisionQuery, SearchQuery, SessionQuery, TrafficQuery, ValueQuery,
+    ExportAuditQuery, ExportQuery, HistoryQuery, ImportQuery, KeyQuery, KeysQuery, LeasesQuery,
+    LogQuery, PrefixQuery, ReviewQuery, RevisionQuery, SearchQuery, SessionQuery, TrafficQuery,
+    ValueQuery,
 };
 use crate::recovery::RecoveryPlan;
 use crate::settings::{ClusterConfig, UpdateConfigRequest};
@@ -55,8 +56,9 @@ const PLAN_TIMEOUT_S: u64 = 600;
 const IMPORT_TIMEOUT_S: u64 = 3600;
 
 /// The routes that `kvorum keys` needs. On the client port, only these admit users who are not administrators.
-pub const KEY_COMMAND_ROUTES: [Route; 13] = [
+pub const KEY_COMMAND_ROUTES: [Route; 14] = [
     ApplyPlan::ROUTE,
+    AuditExport::ROUTE,
     DeletePrefix::ROUTE,
     DownloadValue::ROUTE,
     ExportKeys::ROUTE,
@@ -249,6 +251,8 @@ endpoints! {
     FindRevision: Get "/keys/revision" (RevisionQuery) -> RevisionTime, timeout_s(PLAN_TIMEOUT_S);
     /// Keys and values under a prefix, as JSON Lines or YAML. Audited if it includes masked values
     ExportKeys: Get "/keys/export" (ExportQuery) -> Download, media_type("application/x-ndjson");
+    /// Audits a file exporter's read of a prefix through etcd's API, if that includes masked values
+    AuditExport: Get "/keys/export/audit" (ExportAuditQuery) -> Empty;
     /// Latest bulk operation on this member
     GetBulkChange: Get "/keys/bulk" (BulkChangeQuery) -> Option<BulkChange>;
     /// Stops a bulk operation

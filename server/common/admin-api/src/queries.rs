@@ -267,6 +267,17 @@ pub struct ExportQuery {
     pub multiline: bool,
 }
 
+/// Parameters of [`AuditExport`](crate::endpoints::AuditExport).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct ExportAuditQuery {
+    /// Key prefix. Defaults to all keys.
+    pub prefix: Option<String>,
+    /// Only the keys that were written after this revision were read. Defaults to all keys.
+    pub after_revision: Option<i64>,
+}
+
 /// Parameters of [`GetBulkChange`](crate::endpoints::GetBulkChange).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]

@@ -6,6 +6,7 @@ pub(crate) mod bulk;
 pub(crate) mod changes;
 pub(crate) mod deletions;
 pub(crate) mod export;
+pub(crate) mod export_audit;
 pub(crate) mod plan;
 pub(crate) mod reads;
 pub(crate) mod revisions;

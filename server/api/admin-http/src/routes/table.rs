@@ -17,7 +17,9 @@ use super::openapi;
 use super::rule::RouteAccess::{Administrator, Dashboard, Public, Root, Session, SignedIn, User};
 use super::rule::{RouteRule, with_body, with_query};
 use crate::call::Call;
-use crate::keys::{bulk, changes, deletions, export, plan, reads, revisions, search, writes};
+use crate::keys::{
+    bulk, changes, deletions, export, export_audit, plan, reads, revisions, search, writes,
+};
 use crate::maintenance::{self, snapshots};
 use crate::metrics::{history, overview, timeline, traffic};
 use crate::state::ConsoleState;
@@ -147,6 +149,7 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_query(GetKeyOutline, SignedIn, search::outline),
     with_query(FindRevision, SignedIn, revisions::revision),
     with_query(ExportKeys, SignedIn, export::export),
+    with_query(AuditExport, SignedIn, export_audit::audit),
     with_query(GetBulkChange, SignedIn, bulk::status),
     with_body(StopBulkChange, User, bulk::stop),
     with_body(DeletePrefix, User, bulk::delete),

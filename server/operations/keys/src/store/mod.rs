@@ -307,6 +307,39 @@ impl KeyStore {
         })
     }
 
+    /// Returns the latest revision if it has a `matching` key with `prefix` that was written after `revision`. Reads no
+    /// values.
+    pub async fn find_written_after(
+        &self,
+        auth_info: AuthInfo,
+        prefix: &[u8],
+        revision: i64,
+        matching: impl Fn(&[u8]) -> bool,
+    ) -> Result<Option<i64>, AdminError> {
+        self.check_read(&self.current(auth_info), &KeyInterval::prefix(prefix))?;
+
+        // Each page is read at the latest revision, so a compaction cannot fail the scan.
+        let mut from = Some(Vec::new());
+        while let Some(start) = from {
+            let mut is_found = false;
+            {
+                let index = self.member.store().index()?;
+                let mut scan = KeyScan::new(&index, prefix, &start, 0)?;
+                scan.page(&index, |live: LiveKey<'_>| {
+                    is_found |= live.revision.main > revision && matching(live.key);
+                    ScanStep::NextKey
+                })?;
+
+                if is_found {
+                    return Ok(Some(index.current()));
+                }
+                from = scan.next_key().map(<[u8]>::to_vec);
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(None)
+    }
+
     /// Returns the size of the largest transaction that [`Self::change`] accepts.
     #[must_use]
     pub fn txn_limit(&self) -> TxnSize {

@@ -1,12 +1,13 @@
 //! `kvorum keys export --follow`: the file exporter, which keeps a folder equal to the keys with a prefix.
 //!
 //! ```text
-//! feed -> draft -> version -> --check -> switch -> --exec
+//! feed -> draft -> audit -> version -> --check -> switch -> --exec
 //! ```
 //!
 //! Every failure leaves the folder as it is, and the step is repeated. The only state that outlasts the process is the
 //! folder itself, and whether `--exec` is due.
 
+mod audit;
 mod draft;
 mod folder;
 mod hook;
@@ -27,6 +28,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::selection::Selection;
 use crate::client::EndpointArgs;
+use audit::Audit;
 use draft::{Draft, Prepared};
 use folder::Folder;
 use retry::{Retry, Warning};
@@ -72,6 +74,7 @@ impl FollowArgs {
             dir: std::path::absolute(dir)?.components().collect(),
             endpoints: cluster.resolve()?,
             user: cluster.credentials()?,
+            audit: Audit::new(&selection.prefix, cluster.credentials()?),
             has_started: false,
             changed_since: None,
             switch_at: None,
@@ -108,6 +111,7 @@ struct Exporter<'a> {
     dir: PathBuf,
     endpoints: Vec<Endpoint>,
     user: Option<Credentials>,
+    audit: Audit,
     /// True once the folder has existed or the cluster has responded. Until then, an error suggests a wrong argument.
     has_started: bool,
     /// Time of the first change that no switch has considered yet.
@@ -184,6 +188,8 @@ impl Exporter<'_> {
             eprintln!("connected to the cluster");
         }
 
+        self.audit.observe(update);
+
         let mut has_changed = update.is_reset;
         for event in &update.events {
             has_changed |= draft.apply(event, folder)?;
@@ -216,6 +222,12 @@ impl Exporter<'_> {
         revision: i64,
     ) -> Result<()> {
         (self.changed_since, self.switch_at) = (None, None);
+
+        if let Err(error) = self.audit.report(revision).await {
+            let problem = format!("failed to audit the export: {error:#}; retrying");
+            self.switch_at = Some(self.write.fail(problem));
+            return Ok(());
+        }
 
         let version = match draft.prepare(folder)? {
             Prepared::Version(version) => version,
