@@ -4,6 +4,7 @@ use std::fs;
 use std::io::Read as _;
 use std::net::TcpListener;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::{output, succeeded, text};
@@ -13,6 +14,7 @@ use kvorum_tests::process::{Process, TestDir, free_ports};
 use kvorum_tests::requests::get;
 use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until;
+use serde_json::Value;
 
 const SAVED: &str = "saved and verified backup snapshot";
 
@@ -206,6 +208,57 @@ fn revert_and_recovery_start_new_timelines() {
     // A revision from before the recovery is found without naming its timeline.
     let earlier = member.run_ok(&["backup", "browse", "--revision=3"]);
     assert!(earlier.contains("kept"), "{earlier}");
+}
+
+#[test]
+#[ignore = "slow tier: long"]
+fn revisions_before_the_first_snapshot_of_a_new_key_can_be_restored() {
+    let dir = TestDir::new("new-key");
+    let path = |name: &str| dir.path().join(name).display().to_string();
+    let allowed = format!("--backup-allowed-paths={}", dir.path().display());
+    let member = Member::with_ca(&dir, "a").flag(allowed).started();
+    let (target, keys) = (path("backups"), ["old.key", "new.key"].map(path));
+    member.run_ok(&["backup", "setup", &target, "--recovery-key", &keys[0]]);
+    eventually(&member, &["backup", "now"]);
+    let snapshots = || member.log().matches(SAVED).count();
+    let earlier_snapshots = snapshots();
+
+    let is_replaced = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let replaced = member.run_cli(&["backup", "setup", "--recovery-key", &keys[1]]);
+            is_replaced.store(true, Ordering::Relaxed);
+            succeeded(&replaced).expect("replaces the key");
+        });
+        while !is_replaced.load(Ordering::Relaxed) {
+            member.run_ok(&["put", "key", "value"]);
+        }
+    });
+
+    // The new key gets a snapshot without a request.
+    until(|| {
+        (snapshots() > earlier_snapshots)
+            .then_some(())
+            .ok_or("no new snapshot")
+    });
+    eventually(&member, &["backup", "now"]);
+    let listed = member.run_ok(&["backup", "list", "--json"]);
+    let listed: Value = serde_json::from_str(&listed).expect("is JSON");
+    let [range] = &listed["ranges"].as_array().expect("has ranges")[..] else {
+        panic!("the timeline does not continue: {listed}");
+    };
+
+    // This is the last revision that needs a snapshot of the old key.
+    let mut snapshots = listed["snapshots"].as_array().into_iter().flatten();
+    let first = &range["from_revision"];
+    let later = snapshots.rfind(|snapshot| snapshot["revision"] != *first);
+    let revision = later.expect("is listed")["revision"]
+        .as_i64()
+        .expect("a number")
+        - 1;
+    let point = format!("--revision={revision}");
+    let source = ["restore", "--dry-run", "--from", &target, &point];
+    member.run_ok(&[&source[..], &["--recovery-key", &keys[1]]].concat());
 }
 
 #[test]

@@ -92,6 +92,9 @@ impl Timeline {
             if entry.kind == EntryKind::Snapshot {
                 let state = self.entries[index.saturating_sub(1)];
                 summary_entries.extend([self.entries[self.first_needed(*entry)], state, *entry]);
+            } else if entry.kind == EntryKind::Handover {
+                // It keeps its name, which includes the link to its parent.
+                summary_entries.extend([self.entries[index.saturating_sub(1)], *entry]);
             }
         }
 

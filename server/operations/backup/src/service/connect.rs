@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use kvorum_admin_api::backups::LostPeriod;
+use kvorum_core::feature_level::FeatureLevel;
 use kvorum_member::SITE_RECORD;
 use kvorum_pki::PkiError;
 use kvorum_proto::AuditOperation;
@@ -16,13 +17,13 @@ use super::losses::{Present, add_losses};
 use super::records::{inventory_of, record_inventory, site_name};
 use super::site_folder::UsedFolder;
 use super::status::BackupStep;
-use super::writer::{History as _, Writer};
+use super::writer::{History as _, KeyChange, Writer};
 use super::{
     BackupTask, InvalidSetting, LISTING_INTERVAL, LISTING_SPACING, OpenTimeline, settings,
 };
 use crate::backup_target::{BackupTarget, SITE_PREFIX, STALL_TIMEOUT, TargetConfig, TargetError};
 use crate::catalog::Comparison;
-use crate::format::{BackupFile, EntryKind, TimelineId};
+use crate::format::{BackupFile, TimelineId};
 use crate::keys::{KEY_RECORD, MemberKeys};
 use crate::site::{find_backups, has_backups};
 
@@ -174,6 +175,10 @@ impl BackupTask {
             self.has_own_generation = true;
         }
 
+        let key_change = previous_key.map(|previous| KeyChange {
+            previous,
+            continues_timeline: self.handle.feature_level().level >= FeatureLevel::V0_6,
+        });
         let new_timeline = TimelineId((random()? >> 32) as u32);
         let summary = self.latest_summary().filter(|_| !self.is_summary_wrong);
         let mut writer = Writer::open(
@@ -181,7 +186,7 @@ impl BackupTask {
             &*self.archive,
             self.own_head,
             summary.as_ref(),
-            previous_key,
+            key_change,
             new_timeline,
         )
         .await?;
@@ -317,13 +322,7 @@ impl BackupTask {
             let mut listed = inventory.snapshots.iter();
             listed.all(|other| other.name != newest.name && other.unix_ms < newest.unix_ms)
         });
-        self.snapshot.is_missing |= is_newest_missing;
-
-        let mut offered = earlier.ranges.iter().map(|range| &range.timeline);
-        let is_new = offered.all(|timeline| Some(timeline) != inventory.timeline.as_ref());
-        let handover = writer.site.catalog.entries().rfind(|entry| {
-            is_new && entry.kind == EntryKind::Handover && entry.timeline == writer.timeline_id()
-        });
+        self.snapshot.is_missing |= is_newest_missing || writer.lacks_snapshot_for_key();
 
         let present = Present {
             cluster_id: format!("{:x}", self.archive.cluster_id()),
@@ -331,7 +330,6 @@ impl BackupTask {
             now,
             since: now - self.config.retention,
             continuous_from: snapshots.first().map(|first| first.revision),
-            new_key: handover.map(|entry| (entry.revision, entry.time)),
         };
         let new_losses = add_losses(&mut inventory, &earlier, &present);
         self.status.set_files(Some(folder), inventory.clone());

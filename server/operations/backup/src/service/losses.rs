@@ -6,9 +6,6 @@
 use kvorum_admin_api::backups::{BackupInventory, LostPeriod, RestorableRange};
 use kvorum_types::Timestamp;
 
-/// A new recovery key starts a timeline on purpose, so this long a wait for its first snapshot is no loss. In milliseconds.
-const NEW_KEY_WAIT_MS: i64 = 60_000;
-
 /// The cluster's side of the comparison.
 #[derive(Debug)]
 pub(super) struct Present {
@@ -19,19 +16,6 @@ pub(super) struct Present {
     pub(super) since: Timestamp,
     /// First restorable revision of the timeline that is being written. That timeline will get all later ones.
     pub(super) continuous_from: Option<i64>,
-    /// Revision and time at which a new recovery key has started that timeline, unless it has been offered before.
-    pub(super) new_key: Option<(i64, Timestamp)>,
-}
-
-impl Present {
-    /// Returns `true` for the moment between a new recovery key and its first snapshot. While that snapshot is being uploaded,
-    /// the end of the period is unknown.
-    fn is_key_change(&self, period: &LostPeriod) -> bool {
-        self.new_key.is_some_and(|(revision, time)| {
-            let is_short = period.to_unix_ms - time.unix_ms() <= NEW_KEY_WAIT_MS;
-            period.from_revision == revision + 1 && (is_short || self.continuous_from.is_none())
-        })
-    }
 }
 
 const fn period_of(range: &RestorableRange) -> LostPeriod {
@@ -114,7 +98,7 @@ pub(super) fn add_losses(
         let is_pending = present
             .continuous_from
             .is_some_and(|first| first <= period.from_revision);
-        !is_pending && !present.is_key_change(period) && period.to_unix_ms > present.since.unix_ms()
+        !is_pending && period.to_unix_ms > present.since.unix_ms()
     });
 
     let mut new = Vec::new();
@@ -166,7 +150,6 @@ mod tests {
             now: Timestamp::from_unix_ms(revision),
             since: Timestamp::EPOCH,
             continuous_from,
-            new_key: None,
         }
     }
 
@@ -201,22 +184,6 @@ mod tests {
         let mut recovered = present(1000, None);
         recovered.cluster_id = "b".to_owned();
         assert_eq!(lost(&offered, &offered, &recovered), []);
-    }
-
-    #[test]
-    fn late_first_snapshot_of_a_new_key_is_a_loss() {
-        let after_new_key = |listed: &[(i64, i64)], revision, continuous_from| {
-            let mut present = present(revision, continuous_from);
-            present.new_key = Some((50, Timestamp::from_unix_ms(50)));
-            lost(&[(10, 40)], listed, &present)
-        };
-
-        assert_eq!(after_new_key(&[(55, 60), (10, 50)], 60, Some(55)), []);
-        assert_eq!(after_new_key(&[(10, 50)], 90_000, None), []);
-        assert_eq!(after_new_key(&[(10, 45)], 60, None), [(46, 60)]);
-
-        let late = [(90_000, 90_000), (10, 50)];
-        assert_eq!(after_new_key(&late, 90_000, Some(90_000)), [(51, 89_999)]);
     }
 
     #[test]

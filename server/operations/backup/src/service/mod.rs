@@ -96,7 +96,7 @@ struct SnapshotUpload {
     job: Option<JoinHandle<Result<UploadedSnapshot, BackupError>>>,
     /// Snapshot that waits for its entry. It is kept, because its upload may have taken hours.
     uploaded: Option<UploadedSnapshot>,
-    /// Whether the newest snapshot has disappeared from the target.
+    /// Whether the newest snapshot has disappeared from the target, or precedes the recovery key.
     is_missing: bool,
     /// Separate from the target's backoff, as snapshots can fail while the target works.
     backoff: Backoff,

@@ -89,6 +89,14 @@ pub(super) struct UploadedSnapshot {
     pub(super) bytes: u64,
 }
 
+/// The recovery key with which the last backups were written, if it has been replaced.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct KeyChange<'a> {
+    pub(super) previous: &'a BackupKey,
+    /// False while a member may run 0.5.0, whose summary drops a handover in the middle of a timeline.
+    pub(super) continues_timeline: bool,
+}
+
 /// The end of the timeline that this member writes. After an error, the last write may or may not be in the target, so
 /// the writer must be opened again.
 #[derive(Debug)]
@@ -148,17 +156,17 @@ impl Writer {
     /// Continues the longest branch of the chain that has `own_head`, or else of the newest one. If this history does not
     /// pass through its end, starts `new_timeline`. With a `summary`, usually only the recent files are listed.
     ///
-    /// If the last backups were written with `previous_key`, a new timeline starts with a handover of those files.
+    /// After a `key_change`, appends a handover of the files that the previous key has written.
     pub(super) async fn open(
         folder: BackupTarget,
         history: &impl History,
         own_head: Option<Entry>,
         summary: Option<&CatalogSummary>,
-        previous_key: Option<&BackupKey>,
+        key_change: Option<KeyChange<'_>>,
         new_timeline: TimelineId,
     ) -> Result<Self, BackupError> {
         let keys = history.keys()?;
-        let summary = summary.filter(|_| previous_key.is_none());
+        let summary = summary.filter(|_| key_change.is_none());
         let site = Site::open_recent(folder.clone(), &keys.backup_key, keys.readers(), summary);
         let mut writer = Self {
             site: site.await?,
@@ -168,26 +176,30 @@ impl Writer {
             leases: None,
         };
 
-        if let Some(key) = previous_key {
+        if let Some(change) = key_change {
             let mut readers = keys.readers();
-            readers.extend(key.readers());
-            let earlier = Site::open(folder, key, readers).await?;
+            readers.extend(change.previous.readers());
+            let earlier = Site::open(folder, change.previous, readers).await?;
 
             let handover = earlier.handover();
             earlier
                 .catalog
                 .entries()
                 .for_each(|entry| writer.site.catalog.add(*entry));
+            writer.site.readers.extend(earlier.readers);
 
-            // The earlier timeline gets the changes that it lacks, which are many if the target was unavailable.
             let branch = branch_to_continue(&writer.site.catalog, own_head);
             let revision = writer.revision();
             writer.resume(branch.as_ref(), history).await?;
-            while writer.revision() < revision && writer.append_changes(history).await? {}
+            if !change.continues_timeline {
+                // The earlier timeline gets the changes that it lacks, which are many if the target was unavailable.
+                while writer.revision() < revision && writer.append_changes(history).await? {}
 
-            writer.timeline = new_timeline;
-            writer.head = None;
-            writer.leases = None;
+                writer.timeline = new_timeline;
+                writer.head = None;
+                writer.leases = None;
+            }
+
             let entry = writer.next_entry(history, EntryKind::Handover);
             writer.append_encrypted(history, entry, &handover).await?;
             return Ok(writer);
@@ -272,6 +284,14 @@ impl Writer {
         let timelines = self.site.catalog.timelines().into_iter();
         let own = timelines.filter(|timeline| Some(timeline.head()) == self.head);
         own.flat_map(|timeline| timeline.snapshots).collect()
+    }
+
+    /// Returns `true` if the recovery key was replaced after the last snapshot. Whoever has the old key may have forged that one.
+    pub(super) fn lacks_snapshot_for_key(&self) -> bool {
+        let mut entries = self.site.catalog.entries();
+        let last =
+            entries.rfind(|entry| matches!(entry.kind, EntryKind::Snapshot | EntryKind::Handover));
+        last.is_some_and(|entry| entry.kind == EntryKind::Handover)
     }
 
     /// Returns the first revision that can be restored from the timeline.
