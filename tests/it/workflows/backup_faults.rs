@@ -163,3 +163,25 @@ fn missing_snapshot_is_noticed_and_replaced() {
     within(2 * WAIT_TIMEOUT, WAIT_TIMEOUT / 60, is_replaced).expect("is noticed within a minute");
     wait_for_output(&member, &["status"], "Gap in the backups");
 }
+
+#[test]
+#[ignore = "slow tier: long"]
+fn spool_is_deleted_once_the_file_has_no_target() {
+    let dir = TestDir::new("unused-spool");
+    let (mut member, target) = start_with_backups(&dir);
+    let spool = member.data_dir.join("backup");
+    let has_spooled = |expected: bool| {
+        let found = spool.exists() && !is_empty(&spool) && !files(&spool, ".delta").is_empty();
+        (found == expected).then_some(()).ok_or(found)
+    };
+
+    unmount(&target);
+    member.run_ok(&["put", "key", "first"]);
+    member.run_ok(&["put", "key", "second"]);
+    member.run_ok(&["ctl", "compaction", "3"]);
+    until(|| has_spooled(true));
+
+    member.unset_flag("--backup-target");
+    member.restart();
+    until(|| has_spooled(false));
+}

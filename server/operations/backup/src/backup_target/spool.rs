@@ -157,6 +157,17 @@ impl Spool {
         Some(log)
     }
 
+    /// Deletes all changes, which no timeline will get.
+    pub(crate) fn discard(mut self) {
+        if self.len() > 0 {
+            tracing::warn!(
+                files = self.len(),
+                "backups are off; discarding spooled changes"
+            );
+            self.remove_to(i64::MAX);
+        }
+    }
+
     /// Deletes the files that end at or before a revision.
     pub(crate) fn remove_to(&mut self, revision: i64) {
         let removed: Vec<_> = self

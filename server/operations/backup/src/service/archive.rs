@@ -173,18 +173,6 @@ impl Archive {
         self.handle.maintenance().keep_changes(needed);
     }
 
-    /// Deletes the spooled changes, which no timeline will get.
-    pub(super) fn discard_spool(&self) {
-        let spool = &mut self.local.lock().spool;
-        if spool.len() > 0 {
-            warn!(
-                files = spool.len(),
-                "backups are off; discarding spooled changes"
-            );
-            spool.remove_to(i64::MAX);
-        }
-    }
-
     /// Returns the number of spooled files, and why no more can be added.
     pub(super) fn spool_status(&self) -> (usize, Option<String>) {
         let local = self.local.lock();

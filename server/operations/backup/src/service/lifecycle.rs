@@ -1,5 +1,6 @@
 //! Starts, reconfigures and stops the backup task as the settings change.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use super::missed_access::withhold_left_state;
 use super::peer_spools::ReadPeerSpool;
 use super::records::forget_inventory;
 use super::{BackupTask, settings};
+use crate::backup_target::spool::Spool;
 
 /// Timeout for saving the final changes at shutdown.
 const LAST_CHANGES_TIMEOUT: Duration = Duration::from_secs(15);
@@ -90,6 +92,7 @@ impl BackupService {
             let mut settings = ConfigWatcher::new(&handle, service.host());
             let config = tokio::select! {
                 config = settings.next(None) => config,
+                never = discard_unused_spool(&handle, service.host()) => match never {},
                 _ = stopping.recv() => return,
             };
 
@@ -109,6 +112,15 @@ impl BackupService {
         });
         Backups { stop }
     }
+}
+
+/// Deletes the spool if backups were turned off while the member was stopped. Until it is ready, it may lack the cluster's settings.
+async fn discard_unused_spool(handle: &MemberHandle, host: &HostConfig) -> Infallible {
+    handle.ready().await;
+    if handle.settings().view().get(BACKUP_TARGET).is_none() {
+        Spool::open(host.data_dir(), handle.identity().cluster_id).discard();
+    }
+    std::future::pending().await
 }
 
 fn spawn_thread(task: impl Future<Output = ()> + Send + 'static) -> std::io::Result<()> {
@@ -149,7 +161,7 @@ async fn run(
             // Changes that are not saved in time are still in the store.
             let _ = tokio::time::timeout(SWITCH_TIMEOUT, task.finish()).await;
             if next.is_none() {
-                task.archive.discard_spool();
+                Spool::open(service.host().data_dir(), handle.identity().cluster_id).discard();
             }
             if next.is_none() && task.was_responsible {
                 forget_inventory(&handle).await;
