@@ -3,6 +3,11 @@
 //! The end of a lease deletes its keys, so a lease with a key at that point exists. One without keys is restored only
 //! if the backups show that it had not ended. Losing it is the safe error: its client sees an ordinary expiry, whereas
 //! a revived lease tells a client that it has never lost its session.
+//!
+//! The changes of a backlog say nothing about leases, nor do those during the upload of the restore's snapshot. A lease that
+//! existed before and after such a time has existed throughout.
+
+use std::collections::BTreeSet;
 
 use kvorum_member::StateRows;
 
@@ -20,21 +25,30 @@ pub(super) struct LiveLeases<'a> {
     table_revision: i64,
     /// The leases that remain according to the change log that passes the restore point.
     after_next_changes: Option<LeaseTable>,
+    /// If `table` may be incomplete, the IDs that it had before.
+    unconfirmed: Option<BTreeSet<i64>>,
 }
 
-/// Returns the first state after a restore time, if no key has changed in between. It records the leases that ended
-/// shortly before that time.
+/// The leases at the restore point.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct KnownLeases {
+    pub(super) live: LeaseTable,
+    /// Leases that existed later. Those that the snapshot has too are live.
+    pub(super) later: LeaseTable,
+}
+
+/// Returns the first state after the restore point, which is at `revision`.
 pub(super) fn state_after(catalog: &Catalog, plan: &RestorePlan, revision: i64) -> Option<Entry> {
-    let RestorePoint::Time(time) = plan.point else {
-        return None;
+    let is_later = |state: &Entry| match plan.point {
+        RestorePoint::Time(time) => state.revision >= revision && state.time > time,
+        RestorePoint::Revision(_) | RestorePoint::Latest => state.revision > revision,
     };
 
     let timeline = catalog.timelines().into_iter().find(|timeline| {
         timeline.id == plan.timeline && timeline.snapshots.contains(&plan.snapshot)
     })?;
     let mut states = timeline.of_kind(EntryKind::State);
-    states
-        .find(|state| Some(*state) > plan.state && state.revision == revision && state.time > time)
+    states.find(|state| Some(*state) > plan.state && is_later(state))
 }
 
 impl<'a> LiveLeases<'a> {
@@ -47,6 +61,7 @@ impl<'a> LiveLeases<'a> {
             table: updated(LeaseTable::new(), update.as_ref()),
             table_revision: plan.state.map_or(0, |state| state.revision),
             after_next_changes: None,
+            unconfirmed: update.is_none().then(BTreeSet::new),
         }
     }
 
@@ -55,13 +70,21 @@ impl<'a> LiveLeases<'a> {
         if file.end.revision <= self.table_revision {
             return;
         }
-        if file.revision != self.table_revision + 1 {
+
+        let is_continuous = file.revision == self.table_revision + 1;
+        if !is_continuous || update.is_none() {
+            let unconfirmed = self.unconfirmed.get_or_insert_default();
+            unconfirmed.extend(self.table.keys());
+        }
+        if !is_continuous {
             self.table.clear();
         }
 
         self.table_revision = file.end.revision;
         if file.end.revision <= self.revision {
             self.table = updated(std::mem::take(&mut self.table), update);
+            self.unconfirmed
+                .take_if(|_| update.is_some_and(|update| update.is_complete));
         } else {
             self.after_next_changes = Some(self.without_ended(update));
         }
@@ -81,17 +104,26 @@ impl<'a> LiveLeases<'a> {
         table
     }
 
-    /// Returns the leases that are known to exist, or `None` if those of the snapshot are right. `next_state` has the
-    /// rows of [`state_after`].
-    pub(super) fn finish(self, next_state: Option<&StateRows>) -> Option<LeaseTable> {
-        // That state precedes the next change log, so a lease that only the log lacks has ended after the point.
-        let table = match next_state {
-            Some(rows) => self.without_ended(LeaseUpdate::from_rows(rows).as_ref()),
-            None => self.after_next_changes.unwrap_or(self.table),
+    /// Returns `None` if the leases of the snapshot are right. `next_state` is that of [`state_after`], with its rows.
+    pub(super) fn finish(self, next_state: Option<&(Entry, StateRows)>) -> Option<KnownLeases> {
+        let next_update = next_state.and_then(|(_, rows)| LeaseUpdate::from_rows(rows));
+
+        // If that state precedes the next change log, a lease that only the log lacks has ended after the point.
+        let mut live = if next_state.is_some_and(|(state, _)| state.revision == self.revision) {
+            self.without_ended(next_update.as_ref())
+        } else {
+            self.after_next_changes.unwrap_or(self.table)
         };
 
+        let mut later = LeaseTable::new();
+        if let Some(unconfirmed) = &self.unconfirmed {
+            later = updated(later, next_update.as_ref());
+            let lasting = later.iter().filter(|(id, _)| unconfirmed.contains(id));
+            live.extend(lasting.map(|(id, terms)| (*id, terms.clone())));
+        }
+
         let is_snapshot = self.plan.point == RestorePoint::Revision(self.plan.snapshot.revision);
-        (!is_snapshot || self.plan.state.is_some()).then_some(table)
+        (!is_snapshot || self.plan.state.is_some()).then_some(KnownLeases { live, later })
     }
 }
 

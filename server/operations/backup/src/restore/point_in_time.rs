@@ -34,8 +34,8 @@ pub struct PreparedRestore {
     /// Rows of the last state at or before the restore point, unless the snapshot is newer.
     state: Option<StateRows>,
     latest: LatestAccess,
-    /// Rows of the first state after the restore point, if it tells which leases had ended by then.
-    next_state: Option<StateRows>,
+    /// The first state after the restore point, with its rows. It tells which leases had ended by then.
+    next_state: Option<(Entry, StateRows)>,
     /// The point that the restore reaches.
     pub reached: RestorablePoint,
     /// The last point in the backups, if the restore leaves out changes up to it.
@@ -112,9 +112,16 @@ impl PreparedRestore {
             }
         }
 
-        let next_state = state_after(&site.catalog, &plan, reached.revision)
-            .map(rows)
-            .transpose()?;
+        let mut next_state = None;
+        if let Some(entry) = state_after(&site.catalog, &plan, reached.revision) {
+            match rows(entry) {
+                Ok(rows) => next_state = Some((entry, rows)),
+                Err(error) if entry.revision == reached.revision => return Err(error),
+                // After further changes, it can only confirm leases.
+                Err(error) => warnings.push(format!("leases without keys may be missing: {error}")),
+            }
+        }
+
         let later = site
             .catalog
             .last_restorable()

@@ -34,9 +34,10 @@ use prost::Message as _;
 use rustix::fs::{FlockOperation, flock};
 
 use super::initial_cluster::InitialMembers;
+use super::live_leases::KnownLeases;
 use super::options::RestoreOptions;
 use super::site_state::{event_writes, restore_site};
-use crate::format::{LeaseTable, LeaseTerms, full_lease};
+use crate::format::{LeaseTerms, full_lease};
 use crate::offline::{
     OfflineError, canonical_record, initial_metadata, open, reject_database_copy, rejected,
 };
@@ -73,7 +74,7 @@ pub(super) struct LaterChanges {
     /// Leases of the changed keys.
     pub(super) leases: Vec<Lease>,
     /// Leases that are known to exist after these changes. If set, any other lease without keys has ended.
-    pub(super) live_leases: Option<LeaseTable>,
+    pub(super) live_leases: Option<KnownLeases>,
 }
 
 /// Returns the next batch of changes, or `None` after the last one. An error aborts the restore.
@@ -256,6 +257,7 @@ struct RestoreJob {
     /// Last revision of the latest gap in the records. Gaps result from compaction or from a revision bump.
     gap_to: i64,
     leases: BTreeMap<i64, Lease>,
+    snapshot_leases: HashSet<i64>,
     /// Lease of each key that has one, after the records so far.
     leased_keys: HashMap<Vec<u8>, i64>,
 }
@@ -273,6 +275,7 @@ impl RestoreJob {
             last_record_revision: 0,
             gap_to: 0,
             leases: BTreeMap::new(),
+            snapshot_leases: HashSet::new(),
             leased_keys: HashMap::new(),
         }
     }
@@ -372,6 +375,7 @@ impl RestoreJob {
                 Ok(())
             }
             SnapshotItem::Lease(lease) => {
+                self.snapshot_leases.insert(lease.id);
                 self.leases.insert(lease.id, lease);
                 Ok(())
             }
@@ -386,9 +390,12 @@ impl RestoreJob {
         }
     }
 
-    /// Keeps the leases that have keys, and those in `live`. All get their full TTL, because a checkpoint in the
-    /// snapshot may have been renewed since. Only `live` has owners, because the user may have been replaced since too.
-    fn remove_ended_leases(&mut self, live: LeaseTable) {
+    /// Keeps the leases that have keys, and the `known` ones. All get their full TTL, because a checkpoint in the
+    /// snapshot may have been renewed since. Only `known` has owners, because the user may have been replaced since too.
+    fn remove_ended_leases(&mut self, mut known: KnownLeases) {
+        known
+            .later
+            .retain(|id, _| self.snapshot_leases.contains(id));
         let attached: HashSet<i64> = self.leased_keys.values().copied().collect();
         let with_keys = self
             .leases
@@ -397,7 +404,8 @@ impl RestoreJob {
 
         let kept = with_keys
             .map(|lease| (lease.id, LeaseTerms::unowned(lease.ttl)))
-            .chain(live);
+            .chain(known.later)
+            .chain(known.live);
         self.leases = kept.map(|lease| (lease.0, full_lease(lease))).collect();
     }
 

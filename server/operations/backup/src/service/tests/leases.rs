@@ -246,3 +246,87 @@ fn restore_revives_no_lease_and_keeps_the_recorded_ones() {
     }
     assert!(recorded_without_keys > 0);
 }
+
+/// Returns a time during the upload of a snapshot, and one in changes that say nothing about leases, as those of a backlog.
+/// Lease 1 exists throughout, lease 2 ends before the first time, and lease 3 is granted before the second.
+async fn write_unrecorded_times(dir: &TempDir, key: &RecoveryKey) -> [Moment; 2] {
+    let data_dir = dir.join("data");
+    let (running, handle) = start(&data_dir).await;
+    let archive = Arc::new(Archive::open(handle.clone(), key.backup_key(), &data_dir));
+    let member = Release {
+        archive: archive.clone(),
+        is_old: Cell::new(false),
+    };
+    let caller = AuthInfo::internal();
+    let grant = async |id| {
+        let request = LeaseGrantRequest { id, ttl: TTL_S };
+        handle.lease_grant(&caller, request).await.expect("is new");
+    };
+    let put = async || {
+        let put = PutRequest::new("key", Vec::new());
+        commit(&handle, vec![op(Request::RequestPut(put))]).await;
+    };
+
+    let target = BackupTarget::open(&target_in(dir)).expect("exists");
+    let folder = target.create_folder(SITE).expect("writes");
+    let opening = Writer::open(folder.clone(), &member, None, None, None, TimelineId(1));
+    let mut writer = opening.await.expect("lists the folder");
+    grant(1).await;
+    grant(2).await;
+    put().await;
+    save(&mut writer, &member).await;
+
+    let temp_dir = dir.path().to_owned();
+    let saving = saved_snapshot::save(handle.clone(), archive.clone(), folder, temp_dir, None);
+    let snapshot = saving.await.expect("saves and verifies");
+    let revoking = handle.lease_revoke(&caller, LeaseRevokeRequest { id: 2 });
+    revoking.await.expect("exists");
+    put().await;
+    let during_upload = observe(&handle, &archive, true).await;
+    put().await;
+    save(&mut writer, &member).await;
+
+    let appending = writer.append_snapshot(&member, snapshot, Vec::new());
+    appending.await.expect("writes");
+    grant(3).await;
+    save(&mut writer, &member).await;
+
+    member.is_old.set(true);
+    put().await;
+    let in_backlog = observe(&handle, &archive, true).await;
+    put().await;
+    save(&mut writer, &member).await;
+
+    member.is_old.set(false);
+    grant(4).await;
+    let state = writer.append_state(&member, Vec::new());
+    state.await.expect("writes");
+    running.stop();
+    [during_upload, in_backlog]
+}
+
+#[test]
+fn lease_without_keys_outlasts_an_upload_and_a_backlog() {
+    let (dir, key) = (TempDir::new(), RecoveryKey::generate());
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .expect("a runtime");
+
+    let data_dir = dir.join("restored");
+    for moment in runtime.block_on(write_unrecorded_times(&dir, &key)) {
+        let point = RestorePoint::Time(moment.time);
+        let prepared = PreparedRestore::open(&target_in(&dir), &key, None, point);
+        let restoring = prepared
+            .expect("is covered")
+            .run(restore_options(&data_dir), |_| {});
+        restoring.expect("is intact");
+
+        runtime.block_on(async {
+            let (member, handle) = start(&data_dir).await;
+            assert_eq!(lease_ids(&handle).await, moment.live);
+            member.stop();
+        });
+        fs::remove_dir_all(&data_dir).expect("exists");
+    }
+}
