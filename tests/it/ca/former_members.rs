@@ -23,8 +23,12 @@ fn assert_fenced(member: &mut Member, reason: &str) {
     member.run_ok(&["recover", "inspect"]);
 }
 
+fn run(member: &Member, args: &[&str]) {
+    until(|| succeeded(&member.run_cli(args)));
+}
+
 fn put(member: &Member) {
-    until(|| succeeded(&member.run_cli(&["put", "stock", "1"])));
+    run(member, &["put", "stock", "1"]);
 }
 
 #[test]
@@ -35,9 +39,10 @@ fn majority_that_returns_after_a_recovery_stops_and_keeps_its_files() {
     let (old, survivor) = members.split_at_mut(2);
     survivor[0].run_ok(&FORCE_SINGLE);
 
-    // Even if they are back first.
+    // Even if they are back first, and have given the survivor up.
     old.iter_mut().for_each(Member::spawn);
     put(&old[0]);
+    run(&old[0], &["member", "remove", survivor[0].name()]);
     survivor[0].start();
 
     for member in old {
@@ -48,10 +53,14 @@ fn majority_that_returns_after_a_recovery_stops_and_keeps_its_files() {
 
 #[test]
 #[ignore = "slow tier: long"]
-fn recovery_beside_a_majority_that_has_never_stopped_is_fenced() {
+fn recovery_beside_a_serving_majority_is_fenced_although_that_has_restarted() {
     let mut members = Cluster::with_ca(&TestDir::new("mistaken"), 3, &[]).members;
     members[2].stop();
     members[2].run_ok(&FORCE_SINGLE);
+
+    members[..2].iter_mut().for_each(Member::stop);
+    members[..2].iter_mut().for_each(Member::spawn);
+    put(&members[0]);
 
     members[2].spawn();
     assert_fenced(&mut members[2], "has kept serving clients on");
@@ -93,5 +102,27 @@ fn restored_cluster_contacts_former_members_only_after_its_drill() {
     restored.run_ok(&["config", "unset", "restore-drill"]);
     old[1].spawn();
     assert_fenced(&mut old[1], REPLACED);
+    put(&restored);
+}
+
+#[test]
+#[ignore = "slow tier: long"]
+fn original_that_has_stopped_during_the_drill_is_fenced() {
+    let dir = TestDir::new("migrated");
+    let mut old = Member::with_ca(&dir, "old").started();
+    old.wait_for_ca();
+    let snapshot = dir.path().join("snapshot.db").display().to_string();
+    old.run_ok(&["snapshot", "save", &snapshot]);
+
+    let mut restored = Member::with_ca(&dir, "new");
+    let mut restore = restored.cli_with_settings(&["restore", "--from", &snapshot]);
+    succeeded(&output(restore.arg("--pki-dir").arg(old.pki("")))).expect("restores");
+    restored.start();
+    old.stop();
+    run(&restored, &["config", "unset", "restore-drill"]);
+    restored.wait_log(|line| line.contains("the drill has ended"));
+
+    old.spawn();
+    assert_fenced(&mut old, REPLACED);
     put(&restored);
 }

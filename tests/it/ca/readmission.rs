@@ -222,6 +222,38 @@ fn spare_of_another_site_is_no_source_for_a_recovery() {
 
 #[test]
 #[ignore = "slow tier: long"]
+fn volumes_that_return_one_at_a_time_displace_the_empty_cluster() {
+    let mut hosts = declared_cluster("rejoin-volumes");
+    hosts[0].run_ok(&["put", "/real", "yes"]);
+    hosts.iter_mut().for_each(Member::stop);
+    for host in &mut hosts {
+        fs::rename(&host.data_dir, path(host, "volume")).expect("exists");
+        fs::remove_dir_all(path(host, "shop")).expect("exists");
+        host.spawn();
+    }
+    hosts.iter().for_each(wait_voter);
+
+    let mount = |host: &mut Member| {
+        host.kill();
+        replace(&host.data_dir, &path(host, "volume"));
+        host.spawn();
+    };
+    mount(&mut hosts[0]);
+    wait_status(&hosts[0], &["Other hosts run a new cluster"]);
+    assert!(!hosts[0].data_dir.join("replaced").exists());
+
+    // The third host follows by itself, and the applications get keys of the real cluster.
+    mount(&mut hosts[1]);
+    for host in &hosts {
+        until(|| {
+            let value = as_shop(host, &["get", "/real"])?;
+            value.contains("yes").then_some(()).ok_or(value)
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow tier: long"]
 fn stale_and_foreign_boxes_rejoin_and_keep_their_files() {
     let [a, _b, mut c] = declared_cluster("rejoin-stale");
     let image = path(&c, "image");

@@ -17,47 +17,85 @@ use super::host_state::{HostState, is_same_cluster};
 /// Task record with a `FormerCluster`. Only a recovery or a restore writes it.
 pub const FORMER_CLUSTER_RECORD: &str = "former-cluster";
 
-/// If a replaced cluster has served this much longer than its successor, then the successor is the one that returns, as
-/// the forgotten host of a test does. Hosts that boot after one power failure are closer together.
+/// The cluster that has served this much longer since a replacement is the one in use, and the other is the one that returns,
+/// as the forgotten host of a test does. Hosts that boot after one power failure are closer together.
 const HEAD_START_MS: u64 = 3_600_000;
+/// Difference of two clocks that the delay of a response can explain, in milliseconds.
+const SKEW_MIN_MS: u64 = 30_000;
+/// Age of its CA until which a cluster may have been created only because the hosts' volumes were missing, in milliseconds.
+const NEW_CLUSTER_MS: u64 = 7 * 24 * 3_600_000;
 
-/// One of two clusters, as far as its members have responded.
-#[derive(Default)]
-struct Side {
+/// The members of one of two clusters, as far as they have responded.
+struct Side<'a> {
     id: u64,
-    size: usize,
-    is_serving: bool,
-    /// True if a member runs 0.5.0, which compares only sizes and IDs.
-    has_old_member: bool,
-    serving_ms: u64,
-    recovered_unix_ms: i64,
-    recovered_ago_ms: u64,
+    members: Vec<&'a MemberHost>,
 }
 
-impl Side {
-    fn of(cluster: &MemberHost, hosts: &[HostState]) -> Self {
-        let mut side = Self {
-            id: cluster.cluster_id,
-            ..Self::default()
-        };
-
+impl<'a> Side<'a> {
+    fn of(cluster: &MemberHost, hosts: &'a [HostState]) -> Self {
         let members = hosts.iter().filter_map(HostState::member);
-        for member in members.filter(|member| is_same_cluster(member, cluster)) {
-            side.size += 1;
-            side.is_serving |= member.is_serving;
-            side.has_old_member |= member.serving_ms.is_none();
-            side.serving_ms = side.serving_ms.max(member.serving_ms());
-            side.recovered_unix_ms = side.recovered_unix_ms.max(member.recovered_unix_ms);
-            side.recovered_ago_ms = side.recovered_ago_ms.max(member.recovered_ago_ms);
+        Self {
+            id: cluster.cluster_id,
+            members: Vec::from_iter(members.filter(|member| is_same_cluster(member, cluster))),
         }
-        side
     }
 
-    /// Returns `true` if `other` has replaced this cluster, and this one has not served throughout.
+    fn is_serving(&self) -> bool {
+        self.members.iter().any(|member| member.is_serving)
+    }
+
+    /// Returns `true` if a member runs 0.5.0, which compares only sizes and IDs.
+    fn has_old_member(&self) -> bool {
+        let mut members = self.members.iter();
+        members.any(|member| member.now_unix_ms.is_none())
+    }
+
+    fn recovered_unix_ms(&self) -> i64 {
+        let times = self.members.iter().map(|member| member.recovered_unix_ms);
+        times.max().unwrap_or(0)
+    }
+
+    /// Returns whether this cluster served at the replacement that `claimant` reports, and for how long it has served since.
+    fn service_since(&self, claimant: &MemberHost) -> (bool, u64) {
+        let (mut was_serving, mut longest_ms) = (false, 0);
+        for member in &self.members {
+            let now_ms = member.now_unix_ms();
+            let replaced_ms = if now_ms.abs_diff(claimant.now_unix_ms()) < SKEW_MIN_MS {
+                claimant.replaced_unix_ms
+            } else {
+                let shifted_ms = claimant.replaced_unix_ms.saturating_add(now_ms);
+                shifted_ms.saturating_sub(claimant.now_unix_ms())
+            };
+
+            let mut total_ms = 0_u64;
+            for period in &member.served {
+                was_serving |= (period.start_unix_ms..period.end_unix_ms).contains(&replaced_ms);
+
+                let start_ms = period.start_unix_ms.max(replaced_ms);
+                let length_ms = period.end_unix_ms.min(now_ms).saturating_sub(start_ms);
+                total_ms = total_ms.saturating_add(length_ms);
+            }
+            longest_ms = longest_ms.max(total_ms);
+        }
+        (was_serving, longest_ms)
+    }
+
+    /// Returns `true` if `other` has replaced this cluster.
     fn returns_after(&self, other: &Self) -> bool {
-        let head_start_ms = other.serving_ms.saturating_add(HEAD_START_MS);
-        self.recovered_unix_ms < other.recovered_unix_ms
-            && self.serving_ms < other.recovered_ago_ms.min(head_start_ms)
+        let mut members = other.members.iter();
+        let claimant = members.find(|member| member.replaced_unix_ms != 0);
+        let is_earlier = self.recovered_unix_ms() < other.recovered_unix_ms();
+        let Some(claimant) = claimant.filter(|_| is_earlier) else {
+            return false;
+        };
+
+        let (was_serving, own_ms) = self.service_since(claimant);
+        let (_, others_ms) = other.service_since(claimant);
+        if was_serving {
+            own_ms.saturating_add(HEAD_START_MS) < others_ms
+        } else {
+            own_ms < others_ms.saturating_add(HEAD_START_MS)
+        }
     }
 }
 
@@ -67,21 +105,21 @@ impl Side {
 #[must_use]
 pub fn split_brain_winner(own: &MemberHost, hosts: &[HostState]) -> Option<u64> {
     let ours = Side::of(own, hosts);
-    let wins = |theirs: &Side| {
-        let is_dated = !ours.has_old_member && !theirs.has_old_member;
+    let wins = |theirs: &Side<'_>| {
+        let is_dated = !ours.has_old_member() && !theirs.has_old_member();
         if is_dated && (ours.returns_after(theirs) || theirs.returns_after(&ours)) {
             return ours.returns_after(theirs);
         }
 
         // In a tie, the cluster that was there first stays.
-        let rank = |side: &Side| {
-            let recovered = is_dated.then_some(side.recovered_unix_ms);
-            (side.size, Reverse(recovered), side.id)
+        let rank = |side: &Side<'_>| {
+            let recovered = is_dated.then_some(side.recovered_unix_ms());
+            (side.members.len(), Reverse(recovered), side.id)
         };
         // Without a quorum, this member may be cut off from the rest of its cluster. Only a majority is then certain to be
         // the larger one.
-        let is_certain = own.is_serving || 2 * theirs.size > hosts.len();
-        theirs.is_serving && is_certain && rank(theirs) > rank(&ours)
+        let is_certain = own.is_serving || 2 * theirs.members.len() > hosts.len();
+        theirs.is_serving() && is_certain && rank(theirs) > rank(&ours)
     };
 
     let members = hosts.iter().filter_map(HostState::member);
@@ -101,6 +139,9 @@ pub fn is_rival(first: &MemberHost, second: &MemberHost) -> bool {
 pub enum MajorityRejection {
     /// The files are from another site or from before this one was reset, or the addresses lead to another site.
     OtherCa,
+    /// That cluster is new, and the member's own is older and has no quorum. If both are this site's, the hosts have probably
+    /// created the new one while their volumes were missing.
+    NewerCa,
     /// The cluster has removed the member.
     Removed,
     /// The member and its cluster no longer accept each other's certificates.
@@ -128,7 +169,13 @@ pub fn rejection_by_majority(
         .find(|cluster| 2 * members_of(cluster).count() > hosts.len())?;
 
     if majority.domain != own.domain {
-        Some(MajorityRejection::OtherCa)
+        let created_ms = majority.ca_created_unix_ms;
+        let is_new = majority.now_unix_ms().saturating_sub(created_ms) < NEW_CLUSTER_MS;
+        if is_new && own.ca_created_unix_ms < created_ms && !own.is_serving {
+            Some(MajorityRejection::NewerCa)
+        } else {
+            Some(MajorityRejection::OtherCa)
+        }
     } else if majority.cluster_id != own.cluster_id {
         // A different cluster with the same CA is a split brain, and `split_brain_winner` decides which of the two stops.
         None
@@ -141,43 +188,124 @@ pub fn rejection_by_majority(
 
 #[cfg(test)]
 mod tests {
+    use kvorum_proto::kvorumpb::ServedPeriod;
+
     use super::*;
 
     const HOSTS: u32 = 5;
+    const MINUTE_MS: u64 = 60_000;
+    /// Time of the replacement, and of the queries. Like the periods below, they are in minutes.
+    const REPLACED: u64 = 1000;
+    const NOW: u64 = 2000;
 
-    /// Cluster 2 has replaced cluster 1. Times are in minutes.
-    #[test]
-    fn replaced_cluster_stops_unless_it_has_served_throughout() {
-        const MINUTE_MS: u64 = 60_000;
-        let member = |cluster_id, serving: Option<u64>, recovered_ago: u64| MemberHost {
+    type Served<'a> = &'a [(u64, u64)];
+
+    /// Returns a member whose clock is ahead by `skew`. A period that ends at `NOW` continues.
+    fn dated(cluster_id: u64, served: Served<'_>, skew: u64) -> MemberHost {
+        let time = |minutes| (minutes + skew) * MINUTE_MS;
+        let period = |&(start, end): &(u64, u64)| ServedPeriod {
+            start_unix_ms: time(start),
+            end_unix_ms: if end == NOW { u64::MAX } else { time(end) },
+        };
+
+        MemberHost {
             cluster_id,
-            is_serving: serving != Some(0),
-            serving_ms: serving.map(|minutes| minutes * MINUTE_MS),
+            is_serving: served.last().is_some_and(|(_, end)| *end == NOW),
+            now_unix_ms: Some(time(NOW)),
             recovered_unix_ms: i64::from(cluster_id == 2),
-            recovered_ago_ms: recovered_ago * MINUTE_MS,
+            replaced_unix_ms: if cluster_id == 2 { time(REPLACED) } else { 0 },
+            served: served.iter().map(period).collect(),
+            ..MemberHost::default()
+        }
+    }
+
+    #[track_caller]
+    fn assert_stops(members: &[MemberHost], stopped: Option<u64>, what: &str) {
+        let hosts = Vec::from_iter(members.iter().cloned().map(HostState::Member));
+        for own in members {
+            let stops = split_brain_winner(own, &hosts).is_some();
+            let must_stop = Some(own.cluster_id) == stopped;
+            assert_eq!(stops, must_stop, "the old cluster {what}");
+        }
+    }
+
+    /// Cluster 2 has one member, and has replaced cluster 1, which has two.
+    #[test]
+    fn replaced_cluster_stops_if_it_was_down_and_is_not_the_one_in_use() {
+        const ALWAYS: Served<'_> = &[(1001, NOW)];
+        const JUST_NOW: Served<'_> = &[(1999, NOW)];
+
+        #[rustfmt::skip]
+        let cases: [(&str, Served<'_>, Served<'_>, Option<u64>); 10] = [
+            ("returns",                     &[(0, 990), (1999, NOW)],              ALWAYS,   Some(1)),
+            ("returns without a quorum",    &[(0, 990)],                           ALWAYS,   Some(1)),
+            ("boots first",                 &[(0, 990), (1995, NOW)],              JUST_NOW, Some(1)),
+            ("is back before a restart",    &[(0, 990), (1800, NOW)], &[(1001, 1998), (1999, NOW)], Some(1)),
+            ("was stopped late",            &[(0, 1005), (1999, NOW)],             ALWAYS,   Some(1)),
+            ("never stopped",               &[(0, NOW)],                           ALWAYS,   Some(2)),
+            ("restarts beside a copy",      &[(0, 1990), (1999, NOW)],             ALWAYS,   Some(2)),
+            ("restarts before a stray",     &[(0, 990), (1010, 1990), (1999, NOW)], JUST_NOW, Some(2)),
+            ("boots together with a stray", &[(0, 1990)],                          JUST_NOW, None),
+            ("has lost its history",        &[(1999, NOW)],                        ALWAYS,   Some(1)),
+        ];
+
+        for (what, old, new, stopped) in cases {
+            for (old_skew, new_skew) in [(0, 0), (500, 0), (0, 500)] {
+                let old = dated(1, old, old_skew);
+                assert_stops(&[old.clone(), old, dated(2, new, new_skew)], stopped, what);
+            }
+        }
+    }
+
+    #[test]
+    fn size_decides_without_a_replacement() {
+        let (old, new) = (dated(1, &[(0, NOW)], 0), dated(2, &[(1001, NOW)], 0));
+        let returned = dated(1, &[(1999, NOW)], 0);
+        let drill = MemberHost {
+            replaced_unix_ms: 0,
+            ..new.clone()
+        };
+        let undated = MemberHost {
+            now_unix_ms: None,
+            ..returned.clone()
+        };
+
+        for (what, members, stopped) in [
+            ("is as large", vec![&old, &new], 2),
+            ("is smaller", vec![&old, &new, &new], 1),
+            ("has a new member", vec![&old, &returned, &new], 2),
+            ("meets a drill", vec![&returned, &returned, &drill], 2),
+            ("runs 0.5.0", vec![&undated, &undated, &new], 2),
+        ] {
+            let members = Vec::from_iter(members.into_iter().cloned());
+            assert_stops(&members, Some(stopped), what);
+        }
+    }
+
+    #[test]
+    fn only_a_new_cluster_is_suspected_of_replacing_an_older_one_by_mistake() {
+        let member = |domain: u8, created_ms, is_serving| MemberHost {
+            domain: vec![domain].into(),
+            is_serving,
+            now_unix_ms: Some(2 * NEW_CLUSTER_MS),
+            ca_created_unix_ms: created_ms,
             ..MemberHost::default()
         };
 
-        for (what, old, new, ago, stopped) in [
-            ("returns", vec![Some(1), Some(1)], vec![9], 10, 1),
-            ("returns alone", vec![Some(0)], vec![9], 10, 1),
-            ("boots first", vec![Some(5), Some(5)], vec![0], 9000, 1),
-            ("never stopped", vec![Some(99), Some(1)], vec![9], 10, 2),
-            ("is as large", vec![Some(99), Some(99)], vec![9, 9], 10, 2),
-            ("is smaller", vec![Some(99), Some(99)], vec![9; 3], 10, 1),
-            ("meets a stray", vec![Some(99), Some(99)], vec![0], 9000, 2),
-            ("meets a drill", vec![Some(1), Some(1)], vec![9], 0, 2),
-            ("runs 0.5.0", vec![None, None], vec![9], 10, 2),
+        let recent_ms = 2 * NEW_CLUSTER_MS - MINUTE_MS;
+        for (own, created_ms, expected) in [
+            (member(1, 1, false), recent_ms, MajorityRejection::NewerCa),
+            (member(1, 1, true), recent_ms, MajorityRejection::OtherCa),
+            (member(1, 1, false), 2, MajorityRejection::OtherCa),
+            (
+                member(1, recent_ms + 1, false),
+                recent_ms,
+                MajorityRejection::OtherCa,
+            ),
         ] {
-            let old = old.into_iter().map(|serving| member(1, serving, 0));
-            let new = new.into_iter().map(|serving| member(2, Some(serving), ago));
-            let members = Vec::from_iter(old.chain(new));
-            let hosts = Vec::from_iter(members.iter().cloned().map(HostState::Member));
-
-            for own in &members {
-                let stops = split_brain_winner(own, &hosts).is_some();
-                assert_eq!(stops, own.cluster_id == stopped, "the old cluster {what}");
-            }
+            let other = member(2, created_ms, true);
+            let hosts = [own.clone(), other.clone(), other].map(HostState::Member);
+            assert_eq!(rejection_by_majority(&own, &hosts, false), Some(expected));
         }
     }
 

@@ -15,6 +15,7 @@ const MEMBERS_MAX: usize = 32;
 pub(crate) fn former_cluster_writes(
     mut members: Vec<Member>,
     console: &ConsoleStore,
+    is_drill: bool,
 ) -> Vec<MetadataWrite> {
     let earlier = console.record(FORMER_CLUSTER_RECORD);
     let earlier = earlier.and_then(|record| FormerCluster::decode(record.value.clone()).ok());
@@ -24,8 +25,10 @@ pub(crate) fn former_cluster_writes(
 
     // The later recovery wins, even if this host's clock is behind.
     let after_earlier = earlier.recovered_unix_ms.saturating_add(1);
+    let now = Timestamp::now();
     let former = FormerCluster {
-        recovered_unix_ms: Timestamp::now().unix_ms().max(after_earlier),
+        recovered_unix_ms: now.unix_ms().max(after_earlier),
+        replaced_unix_ms: if is_drill { 0 } else { now.unsigned_ms() },
         members,
     };
     let record = TaskRecord {

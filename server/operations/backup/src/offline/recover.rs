@@ -273,7 +273,7 @@ fn make_sole_member(
         let console = replay.machine.console();
         metadata
             .writes
-            .extend(former_cluster_writes(others.collect(), console));
+            .extend(former_cluster_writes(others.collect(), console, false));
     }
     files.state.flush(records.into_iter(), &metadata)?;
     files.log.clear_loss()?;

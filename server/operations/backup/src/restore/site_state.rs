@@ -84,7 +84,11 @@ pub(super) fn restore_site(
     if let Some(site) = &options.site {
         if cluster_key.is_some() {
             let members = former_members(state, snapshot);
-            writes.extend(former_cluster_writes(members, &state.console));
+            writes.extend(former_cluster_writes(
+                members,
+                &state.console,
+                site.is_drill,
+            ));
         }
 
         let mut settings = settings(state, site, cluster_key.as_ref())?;

@@ -104,15 +104,25 @@ fn prepare(
         .join(&key_file)
         .symlink_metadata()
         .is_err_and(|error| error.kind() == ErrorKind::NotFound);
-    let is_same = |known: &Managed| known.0.dir == wanted.0.dir && known.0.user == wanted.0.user;
-    if !is_missing && Managed::load_all(files)?.iter().any(is_same) {
-        return Ok(None);
-    }
-
     let pem = secret_files::read_public(dir, &key_file).map(Zeroizing::new);
     let left = pem
         .ok()
         .and_then(|pem| csr::create(&KeyPair::from_pem(&pem).ok()?).ok());
+
+    // While this member's volume was missing, a member of another cluster may have replaced the key.
+    let is_replaced = |known: &Managed| {
+        let digest = |csr_der: &[u8]| csr::key_sha256(csr_der).ok();
+        left.as_deref()
+            .is_some_and(|left| digest(left) != digest(&known.0.csr_der))
+            && is_recorded(ca_state, &known.0.csr_der, &known.0.user)
+    };
+    let is_managed = |known: &Managed| {
+        known.0.dir == wanted.0.dir && known.0.user == wanted.0.user && !is_replaced(known)
+    };
+    if !is_missing && Managed::load_all(files)?.iter().any(is_managed) {
+        return Ok(None);
+    }
+
     if let Some(csr_der) = left.filter(|csr_der| is_recorded(ca_state, csr_der, &wanted.0.user)) {
         return Ok(Some(csr_der));
     }

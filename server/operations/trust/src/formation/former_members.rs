@@ -11,6 +11,7 @@ use kvorum_member::{ExitReason, MemberHandle, fence};
 use kvorum_peer::IncomingRival;
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::{MemberHost, PeerRivalRequest};
+use kvorum_types::Timestamp;
 use tokio::time::{sleep, timeout};
 
 use super::own_state::OwnState;
@@ -25,11 +26,15 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Runs until this member must stop. Sends nothing unless its cluster has replaced another.
 pub(crate) async fn watch_former_members(own: OwnState) {
     loop {
+        own.record_replacement().await;
         if let Some(reason) = run_round(&own).await {
             return own.handle.stop_with(reason);
         }
 
-        let is_late = Duration::from_millis(own.get().recovered_ago_ms) > WATCHFUL_PERIOD;
+        let is_late = own.former_cluster().is_some_and(|former| {
+            let replaced = Timestamp::from_unsigned_ms(former.replaced_unix_ms);
+            former.replaced_unix_ms != 0 && own.handle.time().now.since(replaced) > WATCHFUL_PERIOD
+        });
         let interval = if is_late {
             LATE_QUERY_INTERVAL
         } else {
@@ -118,11 +123,11 @@ pub(crate) async fn respond_to_rival(own: OwnState, incoming: IncomingRival) {
         return;
     }
 
-    // A removed member has lost its say, whatever was done with its disk.
+    // This cluster may have removed the sender, because it has missed that member since the recovery. If it ignored the sender
+    // for that reason, both clusters would keep serving.
     let state = own.get();
     let winner = incoming.request.winner.as_ref();
-    let must_stop = winner.is_some_and(|winner| is_rival(winner, &state))
-        && !handle.cluster().is_removed(incoming.from);
+    let must_stop = winner.is_some_and(|winner| is_rival(winner, &state));
     let sender = incoming.from;
     incoming.respond(state);
 

@@ -1,48 +1,24 @@
 //! What this member reports to the hosts that may run another cluster, or none.
 
-use std::sync::Arc;
-use std::time::{Duration, Instant};
-
 use kvorum_core::MemberId;
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::formation::FORMER_CLUSTER_RECORD;
 use kvorum_member::MemberHandle;
-use kvorum_proto::kvorumpb::{FormerCluster, MemberHost};
+use kvorum_proto::kvorumpb::{FormerCluster, MemberHost, ServedPeriod};
 use kvorum_types::Timestamp;
-use parking_lot::Mutex;
 use prost::Message as _;
+use tracing::{debug, info};
 
 use crate::handle::MemberCa as _;
-
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-/// Longest time without service that is no interruption. An election takes less, and a recovery more.
-const GAP_MAX: Duration = Duration::from_secs(5);
-
-/// The first and the last time at which the member was seen to serve, since its last interruption.
-type ServingPeriod = Option<(Instant, Instant)>;
 
 #[derive(Clone)]
 pub(crate) struct OwnState {
     pub(super) handle: MemberHandle,
-    period: Arc<Mutex<ServingPeriod>>,
 }
 
 impl OwnState {
-    /// Starts measuring how long the member serves, in the current runtime.
-    pub(crate) fn start(handle: MemberHandle) -> Self {
-        let own = Self {
-            handle,
-            period: Arc::default(),
-        };
-
-        let sampled = own.clone();
-        tokio::spawn(async move {
-            loop {
-                sampled.serving_time();
-                tokio::time::sleep(SAMPLE_INTERVAL).await;
-            }
-        });
-        own
+    pub(crate) const fn new(handle: MemberHandle) -> Self {
+        Self { handle }
     }
 
     /// Returns this member's response to a query.
@@ -51,11 +27,28 @@ impl OwnState {
         let keys = handle.ca().key_store();
         let keys = keys.expect("set before requests are served");
 
+        let moment = handle.moment();
+        let now_ms = moment.time.unsigned_ms();
+        let availability = handle.telemetry().history().availability(moment);
+        let served = availability.working_periods().into_iter();
+        let served = served.map(|(start_unix_ms, end_unix_ms)| ServedPeriod {
+            start_unix_ms,
+            end_unix_ms,
+        });
+
         // Even a cluster that has replaced none reports its restore. It would otherwise seem older than its predecessor, if
         // that was itself restored or recovered, and any member of that one could stop it.
-        let recovered = self.recorded().map(|former| former.recovered_unix_ms);
-        let replaced = recovered.filter(|_| self.has_replaced());
-        let ago = replaced.map(|time| Timestamp::now().since(Timestamp::from_unix_ms(time)));
+        let recovered = self.recorded().map(|(_, former)| former.recovered_unix_ms);
+        let replaced = self
+            .former_cluster()
+            .map(|former| match former.replaced_unix_ms {
+                0 => now_ms,
+                recorded_ms => recorded_ms,
+            });
+
+        let ca_state = handle.ca_state();
+        let oldest_root = ca_state.roots.values().next();
+        let created = oldest_root.map(|root| Timestamp::from_unix_s(root.added_unix_s));
 
         MemberHost {
             cluster_id: handle.identity().cluster_id.0,
@@ -64,20 +57,46 @@ impl OwnState {
             has_removed_sender: false,
             // A new cluster has no level for a moment, which a host with 0.5.0 would take for one that is too low.
             feature_level: handle.feature_level().level.max(FeatureLevel::UNGATED).0,
-            serving_ms: Some(self.serving_time().as_millis() as u64),
+            now_unix_ms: Some(now_ms),
             recovered_unix_ms: recovered.unwrap_or(0),
-            recovered_ago_ms: ago.unwrap_or_default().as_millis() as u64,
+            replaced_unix_ms: replaced.unwrap_or(0),
+            served: served.collect(),
+            ca_created_unix_ms: created.map_or(0, Timestamp::unsigned_ms),
+        }
+    }
+
+    /// Records the time at which a drill has ended, if that is due. The original may have served until then.
+    pub(super) async fn record_replacement(&self) {
+        let is_due = |(_, former): &(u64, FormerCluster)| {
+            former.replaced_unix_ms == 0 && self.has_replaced() && self.handle.is_leader()
+        };
+        let Some((version, mut former)) = self.recorded().filter(is_due) else {
+            return;
+        };
+
+        former.replaced_unix_ms = self.handle.time().now.unsigned_ms();
+        let records = self.handle.settings();
+        let put = records.put_record(
+            FORMER_CLUSTER_RECORD,
+            version,
+            former.encode_to_vec().into(),
+        );
+        match put.await {
+            Ok(_) => info!("the drill has ended; members of the original cluster will be fenced"),
+            Err(error) => debug!(%error, "failed to record the end of the drill"),
         }
     }
 
     /// Returns the cluster that this one has replaced.
     pub(super) fn former_cluster(&self) -> Option<FormerCluster> {
-        self.recorded().filter(|_| self.has_replaced())
+        let (_, former) = self.recorded()?;
+        self.has_replaced().then_some(former)
     }
 
-    fn recorded(&self) -> Option<FormerCluster> {
-        let (_, record) = self.handle.settings().record(FORMER_CLUSTER_RECORD)?;
-        FormerCluster::decode(record).ok()
+    /// Returns the record with its version.
+    fn recorded(&self) -> Option<(u64, FormerCluster)> {
+        let (version, record) = self.handle.settings().record(FORMER_CLUSTER_RECORD)?;
+        Some((version, FormerCluster::decode(record).ok()?))
     }
 
     /// A drill replaces no cluster, nor does a restore that still waits for its declared hosts, which may have completed
@@ -98,18 +117,5 @@ impl OwnState {
         let has_quorum = 2 * connected.count() > members.voters().count();
 
         has_quorum && self.handle.leader() != 0 && cluster.awaited_founders().is_none()
-    }
-
-    /// Takes a sample, and returns the time since the last interruption. A pause of the process is one too.
-    fn serving_time(&self) -> Duration {
-        let is_serving = self.is_serving();
-        let now = Instant::now();
-
-        let mut period = self.period.lock();
-        period.take_if(|(_, last)| now - *last > GAP_MAX);
-        if is_serving {
-            *period = Some((period.map_or(now, |(first, _)| first), now));
-        }
-        period.map_or(Duration::ZERO, |(first, _)| now - first)
     }
 }

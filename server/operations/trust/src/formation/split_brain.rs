@@ -4,12 +4,15 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::MemberId;
 use kvorum_core::formation::{
     HostList, HostState, MajorityRejection, is_rival, rejection_by_majority, split_brain_winner,
 };
 use kvorum_member::{ExitReason, MemberHandle, fence};
+use kvorum_peer::FormationOptions;
 use kvorum_proto::kvorumpb::{FormationRequest, MemberHost};
+use kvorum_telemetry::Condition;
 
 use super::own_state::OwnState;
 use super::waiting_host::query;
@@ -18,6 +21,14 @@ use crate::handle::MemberCa as _;
 const QUERY_INTERVAL: Duration = Duration::from_secs(3);
 /// Number of consecutive rounds after which rejected certificates are more than a peer that is catching up.
 const UNTRUSTED_ROUNDS_MIN: u32 = 3;
+const DISPLACED: Condition = Condition::new(
+    CheckName::DataLoss,
+    CheckSeverity::Critical,
+    "Other hosts run a new cluster",
+);
+const DISPLACED_DETAIL: &str = "This member has the site's earlier data, but the other hosts serve a new cluster with another \
+                                CA. If their data volumes are missing, mount them, and restart kvorum there. To join the new \
+                                cluster instead, stop kvorum here, run `kvorum recover set-aside`, and start it again.";
 
 /// Runs until this member must stop. Sends nothing while all declared hosts are connected.
 pub(crate) async fn watch_for_split_brain(own: OwnState) {
@@ -80,9 +91,21 @@ async fn give_way(own: &OwnState, is_untrusted: bool) -> Option<ExitReason> {
             reason,
         )))
     };
-    match rejection_by_majority(&own, &states, is_untrusted) {
+
+    // If each returning volume joined the new cluster, the site would never get its data back. This member has no quorum, so it
+    // can wait for the others.
+    let rejection = rejection_by_majority(&own, &states, is_untrusted);
+    let is_displaced =
+        rejection == Some(MajorityRejection::NewerCa) && is_declared_site(handle, &options);
+    let detail = is_displaced.then(|| DISPLACED_DETAIL.to_owned());
+    handle.local_checks().set(DISPLACED, detail);
+
+    match rejection {
+        Some(MajorityRejection::NewerCa) if is_displaced => return None,
         // Wrong DNS records can lead to another site with the same secret, and that ends without a trace on either side.
-        Some(MajorityRejection::OtherCa) => return Some(ExitReason::Outvoted),
+        Some(MajorityRejection::OtherCa | MajorityRejection::NewerCa) => {
+            return Some(ExitReason::Outvoted);
+        }
         Some(MajorityRejection::Untrusted) => {
             return fenced("this member and its cluster reject each other's certificates");
         }
@@ -107,6 +130,18 @@ async fn give_way(own: &OwnState, is_untrusted: bool) -> Option<ExitReason> {
     );
     let text = fence::set_for_other_cluster(handle.options(), &reason);
     Some(ExitReason::Fenced(text))
+}
+
+/// Returns `true` if the member's cluster has had both the secret and an address of this host's declaration. A spare from another
+/// site can have one of them.
+fn is_declared_site(handle: &MemberHandle, options: &FormationOptions) -> bool {
+    let members = handle.members();
+    let mut urls = members.iter().flat_map(|member| &member.peer_urls);
+    let has_listed_address =
+        urls.any(|url| options.hosts.iter().any(|host| host.peer_url() == *url));
+
+    let secret = options.secret_id();
+    has_listed_address && secret.is_some_and(|id| handle.ca_state().knows_secret(&id))
 }
 
 /// Returns the state of each host. Those named in `skipped` are taken to have the same as this one.

@@ -152,7 +152,7 @@ impl CertificateManager {
             self.keys.clone(),
         ));
         // Separate from the loop below, in which each reconciliation waits for a quorum.
-        let own = formation::OwnState::start(handle.clone());
+        let own = formation::OwnState::new(handle.clone());
         tokio::spawn(serve_hosts(handle.clone(), own.clone(), join_requests));
         tokio::spawn(formation::watch_for_split_brain(own.clone()));
         tokio::spawn(formation::watch_former_members(own));

@@ -5,7 +5,7 @@ use std::fs;
 use kvorum_tests::process::Process;
 
 use super::advice::quoted_command;
-use super::members::{expect_notification, others};
+use super::members::{WRONG_SECRET, expect_notification, others};
 use super::resources::put_large_values;
 use crate::files;
 use crate::model::HostId;
@@ -41,7 +41,8 @@ fn wait_for_warning(site: &mut ScenarioCluster, host: HostId, part: &str) -> Ste
     })
 }
 
-/// All hosts boot without their volumes and create an empty cluster. The volumes then return one at a time.
+/// All hosts boot with a new secret and without their volumes, and create an empty cluster. The volumes then return one at a
+/// time, and look like the spares of another site.
 pub(super) fn empty_cluster(site: &mut ScenarioCluster) -> Step {
     site.form(3)?;
     site.run(1, "kvorum put /shop/real yes")?;
@@ -52,6 +53,7 @@ pub(super) fn empty_cluster(site: &mut ScenarioCluster) -> Step {
     for host in ALL {
         files::rename(&site.hosts.disk(host), &site.hosts.path(host, "volume"));
         files::remove(&site.hosts.path(host, "shop"));
+        site.set_secret(host, WRONG_SECRET);
     }
     let commands = site.as_other_cluster(return_volumes)?;
 

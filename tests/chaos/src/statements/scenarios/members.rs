@@ -16,7 +16,8 @@ use crate::statements::said::{Notification, items, name, now};
 use crate::statements::site::{ScenarioCluster, Step};
 
 /// A well-formed bootstrap secret that no site uses. A member rejects a repetitive one at startup.
-const WRONG_SECRET: &str = "c679992de2e22f973346b1d8ba781413e07bab364c3fdf468a8eb46fcd47694d";
+pub(super) const WRONG_SECRET: &str =
+    "c679992de2e22f973346b1d8ba781413e07bab364c3fdf468a8eb46fcd47694d";
 
 /// Returns the two other hosts of a site of three.
 pub(super) fn others(host: HostId) -> [HostId; 2] {

@@ -45,6 +45,36 @@ pub struct AvailabilityRecord {
     pub(super) hosts: Vec<HostAvailability>,
 }
 
+impl AvailabilityRecord {
+    /// Returns the start and end of each period in which this member knows that the cluster has worked, oldest first. The
+    /// last one ends at `u64::MAX` if it continues.
+    #[must_use]
+    pub fn working_periods(&self) -> Vec<(u64, u64)> {
+        // If the clocks cannot tell when a stop began, it may have included any earlier time.
+        let gaps = self.gaps.iter().map(|gap| {
+            let is_timed = !gap.reason.is_untimed();
+            (if is_timed { gap.start_ms } else { 0 }, gap.end_ms)
+        });
+        let pauses = self.pauses.iter().map(|pause| {
+            let start_ms = pause.outage.duration_ms.map(|_| pause.outage.start_unix_ms);
+            (start_ms.unwrap_or(0), pause.end_unix_ms)
+        });
+        let mut down = Vec::from_iter(gaps.chain(pauses));
+        down.sort_unstable();
+        down.push((OPEN, OPEN));
+
+        let mut periods = Vec::new();
+        let mut resumed_ms = self.since_unix_ms.unwrap_or(OPEN);
+        for (start_ms, end_ms) in down {
+            if resumed_ms < start_ms {
+                periods.push((resumed_ms, start_ms));
+            }
+            resumed_ms = resumed_ms.max(end_ms);
+        }
+        periods
+    }
+}
+
 /// A time in which one member did not see the cluster work.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Gap {

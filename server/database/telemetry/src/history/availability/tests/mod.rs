@@ -181,6 +181,37 @@ fn rolling_restart_and_failovers_are_no_outage() {
 }
 
 #[test]
+fn working_periods_outlast_restarts_and_lack_the_outages() {
+    let has_worked = |site: &Site, index: usize, seconds: u64| {
+        let tracker = site.hosts[index].tracker.as_ref().expect("is running");
+        let periods = tracker.record(site.moment(index)).working_periods();
+        let time_ms = at(seconds).unsigned_ms();
+        periods
+            .iter()
+            .any(|(start, end)| (*start..*end).contains(&time_ms))
+    };
+
+    let mut site = Site::new();
+    site.shut_down(&[2]);
+    site.run(100);
+    site.start(&[2]);
+    site.run(100);
+    site.shut_down(&ALL);
+    site.run(100);
+
+    // The outage is not recorded yet.
+    site.start(&ALL);
+    assert!(!has_worked(&site, 0, 850) && !has_worked(&site, 0, 900));
+
+    site.elect(0);
+    site.run(100);
+    for index in ALL {
+        let worked = [300, 650, 750, 850, 950].map(|seconds| has_worked(&site, index, seconds));
+        assert_eq!(worked, [true, true, true, false, true]);
+    }
+}
+
+#[test]
 fn member_that_is_cut_off_reports_no_outage_and_blames_no_one() {
     let mut site = Site::new();
     site.set_cut_off(&[2], true);
