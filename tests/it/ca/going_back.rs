@@ -46,6 +46,16 @@ fn copy_disk(member: &Member) -> PathBuf {
     copy
 }
 
+fn serials_of(member: &Member, user: &str) -> Vec<String> {
+    let listed = run(member, &["cert", "list"]);
+    let rows = listed
+        .lines()
+        .map(|line| Vec::from_iter(line.split_whitespace()));
+    rows.filter(|fields| fields.contains(&user))
+        .map(|fields| fields[0].to_owned())
+        .collect()
+}
+
 /// Returns `true` if the password is that of the user.
 async fn signs_in(member: &Member, user: &str, password: &str) -> bool {
     let request = AuthenticateRequest {
@@ -341,6 +351,66 @@ fn files_from_before_a_restore_are_not_taken_for_later_ones() {
     for report in [plan, force_single(&member.data_dir)] {
         assert!(!report.contains(r#"user "added""#), "{report}");
     }
+}
+
+#[tokio::test]
+#[ignore = "slow tier: long"]
+async fn restore_keeps_a_lift_only_if_the_chosen_state_has_it() {
+    let dir = TestDir::new("going-back-lifted");
+    let mut member = Member::with_ca(&dir, "a").started();
+    let app = member.issue(&dir.path().join("clients"), "app", &["--all-keys"]);
+    let serial = serials_of(&member, "app").remove(0);
+    let save = |member: &Member, name: &str| {
+        let file = dir.path().join(name).display().to_string();
+        run(member, &["snapshot", "save", &file]);
+    };
+
+    run(&member, &["cert", "revoke", &serial]);
+    save(&member, "revoked.db");
+    member.stop();
+    let stale = copy_disk(&member);
+    member.start();
+    run(&member, &["cert", "unrevoke", &serial]);
+    save(&member, "lifted.db");
+    member.stop();
+
+    // The host also has the files of an earlier member, with the revocation.
+    let pki = dir.path().join("pki");
+    fs::rename(stale.join("pki"), &pki).expect("moves");
+    fs::create_dir(member.data_dir.join("replaced")).expect("creates");
+    fs::rename(stale, member.data_dir.join("replaced/kept-1")).expect("moves");
+
+    for (source, is_accepted) in [("--from=lifted.db", true), ("--from=revoked.db", false)] {
+        restore(&member, &[source, "--pki-dir=pki"]);
+        member.start();
+        assert_eq!(reads(&member, &app, "k").await, is_accepted, "{source}");
+        member.stop();
+    }
+}
+
+#[tokio::test]
+async fn snapshot_restore_records_the_later_keys_of_applications() {
+    let dir = TestDir::new("going-back-later-key");
+    let keys = BackupKeys::new(&dir);
+    let mut member = Member::with_ca(&dir, "a")
+        .flag(keys.member_flag())
+        .started();
+    member.issue(&dir.path().join("first"), "app", &["--all-keys"]);
+    let first = serials_of(&member, "app").remove(0);
+    let file = dir.path().join("saved.db").display().to_string();
+    run(&member, &["snapshot", "save", &file]);
+    let later = member.issue(&dir.path().join("second"), "app", &["--all-keys"]);
+    member.stop();
+
+    restore(&member, &["--from=saved.db", &keys.recovery_flag()]);
+    member.start();
+    assert!(reads(&member, &later, "k").await);
+
+    let mut listed = serials_of(&member, "app");
+    listed.retain(|serial| *serial != first);
+    assert_eq!(listed.len(), 1, "{listed:?}");
+    run(&member, &["cert", "revoke", &listed[0]]);
+    wait_until_denied(&member, &later, "k").await;
 }
 
 /// Recovers from the only voter of a cluster, which is possible once it is fenced.

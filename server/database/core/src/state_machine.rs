@@ -606,9 +606,18 @@ impl StateMachine {
             return Err(Error::Ca(CaError::Malformed).into());
         }
 
+        let records_lifts = self.feature_level.level >= FeatureLevel::V0_6;
+        let lifted = match &r.op {
+            Some(kvorumpb::ca_op::Op::Unrevoke(request)) if records_lifts => {
+                self.ca.stored_revocation(request)
+            }
+            _ => None,
+        };
+
         let mut writes = Vec::new();
         let ca = Arc::make_mut(&mut self.ca);
         let response = ca.apply(r, &self.members, &mut writes).map_err(Error::Ca)?;
+        writes.extend(lifted.map(|revocation| ca.record_lift(revocation)));
         if let Some(key) = session_key {
             let console = Arc::make_mut(&mut self.console);
             effects.auth = lockout::withdraw_unconfirmed(

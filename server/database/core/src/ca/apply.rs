@@ -178,7 +178,7 @@ impl CaState {
 
         let revocation = Revocation {
             subject: subject.clone(),
-            since_unix_s: now_unix_s,
+            since_unix_s: self.revocation_time(subject.as_ref(), now_unix_s),
             not_after_unix_s,
             ..revocation.clone()
         };
@@ -188,7 +188,7 @@ impl CaState {
     }
 
     /// Returns the subject under which a revocation is stored: any certificate of a client stands for its series.
-    fn revoked_subject(&self, revocation: &Revocation) -> Option<Subject> {
+    pub(super) fn revoked_subject(&self, revocation: &Revocation) -> Option<Subject> {
         let key = match &revocation.subject {
             Some(Subject::Serial(serial)) => self.key_with_serial(serial),
             _ => None,

@@ -205,7 +205,8 @@ impl CaState {
         for section in &file.sections {
             let mut earlier = previous.sections.iter();
             if let Some(old) = earlier.find(|old| id_of(old) == id_of(section)) {
-                self.change_rights(old, section, now_unix_s);
+                let is_edit = report.edited.contains(&section.user);
+                self.change_rights(old, section, is_edit, now_unix_s);
             } else {
                 let is_edit = report.added.contains(&section.user);
                 self.add_section(section, (member, is_edit), members, now_unix_s);
@@ -260,12 +261,22 @@ impl CaState {
     }
 
     /// Records rights that a file has reduced, so that an old file cannot give them again when the edited ones are lost.
-    fn change_rights(&mut self, old: &UserSection, new: &UserSection, now_unix_s: i64) {
+    fn change_rights(
+        &mut self,
+        old: &UserSection,
+        new: &UserSection,
+        is_edit: bool,
+        now_unix_s: i64,
+    ) {
         let Some(key) = self.declared_key(new).filter(|_| old != new).cloned() else {
             return;
         };
 
-        self.undo_edit(&rights_serial(&key, new));
+        // A reverted member reports its old file, which must not bring its rights back.
+        if is_edit {
+            self.undo_edit(&rights_serial(&key, new));
+        }
+
         let both = old.access.clone().zip(new.access.clone());
         if both.map(|(old, new)| lesser(old, new)) != old.access {
             self.record_edit(&rights_serial(&key, old), now_unix_s);
@@ -294,8 +305,10 @@ impl CaState {
     }
 
     fn undo_edit(&mut self, serial: &Bytes) {
-        if self.revoked_serials.remove(serial).is_some() {
-            self.writes.push(CaTableKey::RevokedSerial(serial).delete());
+        if let Some(revocation) = self.revoked_serials.remove(serial) {
+            let lift = self.record_lift(revocation);
+            self.writes
+                .extend([CaTableKey::RevokedSerial(serial).delete(), lift]);
         }
     }
 
@@ -305,7 +318,7 @@ impl CaState {
         }
 
         let revocation = Revocation {
-            since_unix_s: now_unix_s,
+            since_unix_s: self.revocation_time(revocation.subject.as_ref(), now_unix_s),
             not_after_unix_s: NO_EXPIRY_UNIX_S,
             ..revocation
         };

@@ -4,8 +4,6 @@
 //! `is_by_removal`, which every release stores. `revoked_by` stays empty unless an administrator revokes the key too, so a
 //! restore that brings the user back can tell which keys may return with it.
 
-use std::collections::BTreeSet;
-
 use kvorum_proto::kvorumpb::{ClientKey, Revocation, ca_op::Op, revocation::Subject};
 
 use super::ended_access::revocation;
@@ -95,9 +93,11 @@ impl CaState {
             .cloned()
             .collect();
 
-        let series: BTreeSet<_> = reinstated.iter().map(|key| &key.series).collect();
-        self.revoked_serials
-            .retain(|serial, _| !series.contains(serial));
+        for key in &reinstated {
+            if let Some(revocation) = self.revoked_serials.remove(&key.series) {
+                self.remember_lift(revocation);
+            }
+        }
         reinstated
     }
 }

@@ -16,7 +16,7 @@ impl CaState {
     /// current `members` are left out.
     #[must_use]
     pub fn missed_revocations(&self, other: &Self, members: &BTreeSet<MemberId>) -> Vec<CaOp> {
-        let merged = merge_timelines(&[self.clone(), other.clone()], 0).ca;
+        let merged = merge_timelines(&[self.clone(), self.without_lifted(other)], 0).ca;
         let keys = self.client_keys.values().chain(other.client_keys.values());
         let member_serials: BTreeSet<_> = keys
             .filter(|key| self_issuer(key).is_some_and(|id| members.contains(&id)))

@@ -17,6 +17,7 @@ mod garbage_collection;
 mod join_limits;
 mod join_tokens;
 mod key_hosts;
+mod lifted;
 mod lockout;
 mod missed_revocations;
 mod persistence;
@@ -32,7 +33,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
     AdmissionRecord, CaMetadata, ClientKey, ClusterKeyRecord, DeclaredFile, DeclaredKey,
-    IssuingCaRecord, JoinToken, KeyCutoff, Lockout, MemberCaStatus, Revocation, RootCaRecord,
+    IssuingCaRecord, JoinToken, KeyCutoff, LiftedRevocations, Lockout, MemberCaStatus, Revocation,
+    RootCaRecord,
 };
 
 use crate::backend::MetadataWrite;
@@ -82,6 +84,7 @@ pub struct CaState {
     revoked_serials: BTreeMap<Bytes, Revocation>,
     /// Revocations by user name.
     pub revoked_users: BTreeMap<String, Revocation>,
+    lifted: LiftedRevocations,
     /// Keys of applications and administrators by their SHA-256, including those whose access has ended recently.
     pub client_keys: BTreeMap<Bytes, ClientKey>,
     /// The `[users]` sections that each member has last reported.

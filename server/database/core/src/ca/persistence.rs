@@ -22,6 +22,7 @@ pub(super) const METADATA_KEY: &str = "ca/metadata";
 pub(super) enum CaTableKey<'a> {
     Admission,
     ClusterKey,
+    Lifted,
     Lockout,
     Root(u64),
     Token(&'a str),
@@ -39,6 +40,7 @@ impl CaTableKey<'_> {
         match self {
             Self::Admission => format!("{PREFIX}admission"),
             Self::ClusterKey => format!("{PREFIX}cluster-key"),
+            Self::Lifted => format!("{PREFIX}lifted"),
             Self::Lockout => format!("{PREFIX}lockout"),
             Self::Root(id) => format!("{PREFIX}root/{id:016x}"),
             Self::Token(id) => format!("{PREFIX}token/{id}"),
@@ -85,6 +87,7 @@ impl CaState {
             "metadata" => self.metadata = CaMetadata::decode(value)?,
             "cluster-key" => self.cluster_key = Message::decode(value)?,
             "admission" => self.admission = Message::decode(value)?,
+            "lifted" => self.lifted = Message::decode(value)?,
             "lockout" => self.lockout = Some(Message::decode(value)?),
             "root" => {
                 let row = RootCaRecord::decode(value)?;
@@ -142,6 +145,9 @@ impl CaState {
         let mut writes = vec![head, Key::ClusterKey.put(&self.cluster_key)];
         if self.admission != AdmissionRecord::default() {
             writes.push(Key::Admission.put(&self.admission));
+        }
+        if !self.lifted.revocations.is_empty() {
+            writes.push(Key::Lifted.put(&self.lifted));
         }
         writes.extend(self.lockout.iter().map(|row| Key::Lockout.put(row)));
         writes.extend(self.roots.iter().map(|(id, row)| Key::Root(*id).put(row)));

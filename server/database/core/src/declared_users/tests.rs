@@ -80,9 +80,11 @@ impl Cluster {
     }
 
     fn report(&mut self, member_id: u64, sections: &[UserSection], is_edit: bool) {
-        let added = sections.iter().filter(|_| is_edit);
+        let edited = sections.iter().filter(|_| is_edit);
+        let edited = Vec::from_iter(edited.map(|section| section.user.clone()));
         self.apply(Op::UsersDeclare(UsersDeclare {
-            added: added.map(|section| section.user.clone()).collect(),
+            added: edited.clone(),
+            edited,
             file: Some(DeclaredFile {
                 member_id,
                 sections: sections.to_vec(),
@@ -324,6 +326,33 @@ fn old_file_does_not_undo_a_demotion() {
     later.edit(1, &carol(1));
     let restored = restore(&earlier, &later, &observer);
     assert_eq!(restored.access(1).as_deref(), Some("observer access"));
+}
+
+#[test]
+fn reverted_member_does_not_undo_its_own_demotion() {
+    let observer = [section("carol", 1, DeclaredRole::Observer, &[])];
+    let mut cluster = Cluster::new(&carol(1));
+    cluster.edit(1, &observer);
+
+    cluster.report(1, &carol(1), false);
+    assert_eq!(cluster.access(1), None);
+
+    cluster.edit(1, &observer);
+    assert_eq!(cluster.access(1).as_deref(), Some("observer access"));
+}
+
+/// All changes have the same time.
+#[test]
+fn lift_excuses_only_the_revocation_that_it_has_ended() {
+    let mut removed = Cluster::new(&carol(1));
+    removed.edit(1, &[]);
+    let mut lifted = removed.clone();
+    lifted.edit(1, &carol(1));
+    let mut removed_again = lifted.clone();
+    removed_again.edit(1, &[]);
+
+    let missed = |other: &Cluster| lifted.ca.missed_revocations(&other.ca, &[].into()).len();
+    assert_eq!([missed(&removed), missed(&removed_again)], [0, 1]);
 }
 
 #[test]

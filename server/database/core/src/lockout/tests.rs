@@ -342,6 +342,7 @@ fn lockout_overrides_every_file() {
                 sections: names.iter().map(section).collect(),
             }),
             added: names.iter().map(|name| (*name).to_owned()).collect(),
+            ..UsersDeclare::default()
         })));
     };
     let shared = ["kept", "no-key", "no-role", "no-user"];

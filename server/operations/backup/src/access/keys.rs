@@ -14,6 +14,38 @@ use kvorum_types::Timestamp;
 /// Name under which the revocations of a restore are listed.
 const BY: &str = "restore";
 
+/// Returns the first of `cas`, with the revocations of all that the `chosen` state has not lifted. It also gets their records of
+/// applications' keys, without which those could be neither listed nor revoked as a series.
+pub(crate) fn combine_keys(cas: &[&CaState], chosen: &SiteState, now: Timestamp) -> CaState {
+    let cas = Vec::from_iter(cas.iter().map(|ca| chosen.ca.without_lifted(ca)));
+    let mut combined = merge_timelines(&cas, 0).ca;
+    combined.take_lifts_of(&chosen.ca);
+
+    for other in &cas {
+        for key in other.client_keys.values() {
+            // A record would give access to a key that is accepted only with one.
+            let root = |ca: &CaState| ca.roots.get(&key.root).map(|root| root.der.clone());
+            let is_accepted = root(&combined).is_some_and(|der| root(other) == Some(der))
+                && !combined.is_compromised(key.root)
+                && !combined.is_revoked_by_date(&key.user, key.issued_unix_s)
+                && key.not_after_unix_s > now.unix_s();
+            // With a record, only the revocation of the series counts.
+            let is_partly_revoked = !combined.is_serial_revoked(&key.series)
+                && serials(key).any(|serial| combined.is_serial_revoked(serial));
+
+            if is_accepted && !is_partly_revoked && !is_administrator(key, &chosen.auth) {
+                let record = combined.client_keys.entry(key.sha256.clone());
+                record.or_insert_with(|| key.clone());
+            }
+        }
+    }
+    combined
+}
+
+fn is_administrator(key: &ClientKey, auth: &AuthStore) -> bool {
+    key.kind() == CertificateKind::Admin || auth.is_root(&key.user)
+}
+
 /// Adds the revocations of the `chosen` state to `ca`, because a thief may have lifted them. Also revokes the administrators'
 /// keys among `later` that were issued since, because they carry their rights themselves.
 pub(crate) fn withhold_keys<'a>(
@@ -27,8 +59,7 @@ pub(crate) fn withhold_keys<'a>(
 
     let known = series_of(chosen);
     for key in later.filter(|key| !known.contains(&key.series)) {
-        let is_administrator = key.kind() == CertificateKind::Admin || auth.is_root(&key.user);
-        if is_administrator && self_issuer(key).is_none() {
+        if is_administrator(key, auth) && self_issuer(key).is_none() {
             revoke(ca, key, now);
         }
     }

@@ -24,7 +24,7 @@ mod users;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use keys::{reinstate_keys, withhold_keys};
+pub(crate) use keys::{combine_keys, reinstate_keys, withhold_keys};
 pub(crate) use lockout::confirmed_by;
 pub(crate) use order::{
     CHECKED_RECORD, CheckedStates, WAY_BACK_RECORD, WayBack, is_same_site, withhold_ended_in,

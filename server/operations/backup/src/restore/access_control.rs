@@ -6,7 +6,7 @@ use std::path::Path;
 
 use kvorum_core::auth::AuthStore;
 use kvorum_core::backend::MetadataWrite;
-use kvorum_core::ca::{CaState, merge_timelines};
+use kvorum_core::ca::CaState;
 use kvorum_member::{SITE_RECORD, SiteState};
 use kvorum_pki::seal::ClusterKey;
 use kvorum_storage::data_dir::PKI;
@@ -14,8 +14,8 @@ use kvorum_trust::saved_cluster_key;
 use kvorum_types::Timestamp;
 
 use crate::access::{
-    AccessChange, CheckedStates, WayBack, describe_disabled, describe_keys, describe_passwords,
-    describe_users, reinstate_keys, withhold, withhold_ended_in, withhold_keys,
+    AccessChange, CheckedStates, WayBack, combine_keys, describe_disabled, describe_keys,
+    describe_passwords, describe_users, reinstate_keys, withhold, withhold_ended_in, withhold_keys,
 };
 use crate::offline::OldFiles;
 
@@ -31,10 +31,10 @@ pub struct AccessOptions<'a> {
 /// What the backups know about the latest access.
 #[derive(Clone, Debug)]
 pub(super) struct LatestAccess {
-    /// The latest state, with what any other timeline has ended.
+    /// The latest state, whose users lack what any other timeline has ended.
     pub(super) state: SiteState,
-    /// The latest CA without the revocations of the other timelines.
-    pub(super) own_ca: CaState,
+    /// The last CA of each timeline.
+    pub(super) cas: Vec<CaState>,
     pub(super) checked: CheckedStates,
 }
 
@@ -90,10 +90,11 @@ impl RestoredAccess {
         let (auth, latest) = remaining_users(&chosen, saved, &old_files, &access.site.ca);
         let known_revision = latest.auth.revision().max(chosen.auth.revision());
 
-        let mut cas = vec![access.site.ca.clone()];
-        cas.extend(saved.map(|state| state.ca.clone()));
-        cas.extend(old_files.iter().map(|files| files.state.ca.clone()));
-        let merged = merge_timelines(&cas, 0).ca;
+        let mut cas = vec![&access.site.ca];
+        cas.extend(saved.map(|state| &state.ca));
+        cas.extend(backups.iter().flat_map(|backups| &backups.cas));
+        cas.extend(old_files.iter().map(|files| &files.state.ca));
+        let merged = combine_keys(&cas, &chosen, now);
         let later_keys = || {
             let states = saved.into_iter().chain([latest]);
             states.flat_map(|state| state.ca.client_keys.values())
@@ -117,7 +118,7 @@ impl RestoredAccess {
         };
 
         let mut later_cas = vec![&latest.ca];
-        later_cas.extend(backups.as_ref().map(|backups| &backups.own_ca));
+        later_cas.extend(backups.as_ref().map(|backups| &backups.state.ca));
         access.list_withheld(&chosen, &latest.auth, &later_cas);
 
         // The snapshot of a cluster without a CA and backups is restored exactly, as etcd does it.

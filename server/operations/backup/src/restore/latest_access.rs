@@ -59,7 +59,9 @@ pub(super) async fn read(
 
     let cas: Vec<_> = states.iter().map(|last| last.state.ca.clone()).collect();
     let named = states.iter().position(|last| last.timeline == Some(wanted));
-    let merged = merge_timelines(&cas, named.unwrap_or(0));
+    let named = named.unwrap_or(0);
+    let effective = Vec::from_iter(cas.iter().map(|ca| cas[named].without_lifted(ca)));
+    let merged = merge_timelines(&effective, named);
     if let Some(index) = merged.missed_lockout {
         let locked = states[index].timeline;
         if chosen.is_none() {
@@ -82,10 +84,9 @@ pub(super) async fn read(
         withhold_concurrent(site, &timelines, &mut latest, other).await;
     }
 
-    let own_ca = std::mem::replace(&mut latest.state.ca, merged.ca);
     Ok(LatestAccess {
         state: latest.state,
-        own_ca,
+        cas,
         checked,
     })
 }

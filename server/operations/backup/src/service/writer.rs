@@ -258,7 +258,8 @@ impl Writer {
             // lockout.
             Err(TargetError::Altered(_) | TargetError::Encryption { .. }) => false,
             rows => {
-                let merged = merge_timelines(&[ca.clone(), SiteState::decode(&rows?).ca], 0);
+                let saved = ca.without_lifted(&SiteState::decode(&rows?).ca);
+                let merged = merge_timelines(&[ca.clone(), saved], 0);
                 !merged.has_added_revocations && merged.missed_lockout.is_none()
             }
         };

@@ -64,7 +64,10 @@ impl SectionReporter {
         if is_due {
             let report = Op::UsersDeclare(UsersDeclare {
                 file: Some(file.clone()),
-                added: self.added(sections),
+                added: self.new_names(sections, |old, new| {
+                    old.user == new.user && old.sha256 == new.sha256
+                }),
+                edited: self.new_names(sections, |old, new| old == new),
             });
             CaHandle { handle: member }
                 .propose_ca_change(report)
@@ -80,17 +83,18 @@ impl SectionReporter {
         Ok(())
     }
 
-    /// Returns the names of the sections that the last report lacks, or has with another key.
-    fn added(&self, sections: &[UserSection]) -> Vec<String> {
+    /// Returns the names of the sections for which the last report has none that `is_same`.
+    fn new_names(
+        &self,
+        sections: &[UserSection],
+        is_same: fn(&UserSection, &UserSection) -> bool,
+    ) -> Vec<String> {
         let Some(reported) = &self.reported else {
             return Vec::new();
         };
 
-        let is_new = |section: &&UserSection| {
-            let mut earlier = reported.iter();
-            !earlier.any(|old| old.user == section.user && old.sha256 == section.sha256)
-        };
-        let added = sections.iter().filter(is_new);
-        added.map(|section| section.user.clone()).collect()
+        let is_new = |section: &&UserSection| !reported.iter().any(|old| is_same(old, section));
+        let new = sections.iter().filter(is_new);
+        new.map(|section| section.user.clone()).collect()
     }
 }
