@@ -198,6 +198,8 @@ fn write_snapshot(dir: &Path, seed: u64) -> Result<PathBuf> {
     let values = Values::new(INITIAL_VALUE_BYTES, &mut random);
     let mut versions = vec![0; usize::try_from(LOAD.initial_keys)?];
     let mut revision = 1;
+    let last_revision = revision + i64::try_from(history(KVORUM_HOURS).count())?;
+    let now_ms = i64::try_from(SystemTime::UNIX_EPOCH.elapsed()?.as_millis())?;
     writer.records(|records| {
         history(KVORUM_HOURS).try_for_each(|(key, value_bytes)| {
             let version = &mut versions[key.0 as usize];
@@ -212,21 +214,17 @@ fn write_snapshot(dir: &Path, seed: u64) -> Result<PathBuf> {
                 value: values.pick(&mut random).slice(..value_bytes),
                 lease: 0,
             };
-            records.record(Revision::first_of(revision), false, &pair.encode_to_vec())
-        })
-    })?;
+            records.record(Revision::first_of(revision), false, &pair.encode_to_vec())?;
 
-    let now_ms = i64::try_from(SystemTime::UNIX_EPOCH.elapsed()?.as_millis())?;
-    writer.stamps(|stamps| {
-        (2..=revision).try_for_each(|main| {
-            let age_ms = (revision - main) * 3_600_000 / PUTS_PER_HOUR.cast_signed();
+            let age_ms = (last_revision - revision) * 3_600_000 / PUTS_PER_HOUR.cast_signed();
             let stamp = ChangeStamp {
                 unix_ms: now_ms - age_ms,
                 ..ChangeStamp::default()
             };
-            stamps.stamp(main, &stamp.encode_to_vec())
+            records.stamp(revision, &stamp.encode_to_vec())
         })
     })?;
+
     writer.leases(&[])?;
     writer.finish(&SnapshotTables::default())?;
 

@@ -1,8 +1,10 @@
 //! Saves snapshots atomically: the file is complete and synced before it gets its final name. `on_progress` gets the bytes received so far, and their total.
 
 use std::fmt::Display;
+use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::{panic, thread};
 
 use kvorum_host::durable;
 use kvorum_pki::safe_path;
@@ -85,8 +87,8 @@ pub(crate) async fn save<E: Display>(
     part.push(".part");
     let part = PathBuf::from(part);
     let saving = async {
-        let version = receive(client, &part, on_progress).await?;
-        check(&part).map_err(Failure::error)?;
+        let (out, version) = receive(client, &part, on_progress).await?;
+        sync_and_check(&out, &part, check)?;
         durable::rename_output(&part, file).map_err(|e| io_failure("rename", &part, &e))?;
         Ok(version)
     };
@@ -99,6 +101,26 @@ pub(crate) async fn save<E: Display>(
     saved
 }
 
+/// Checks a file while the disk writes it.
+fn sync_and_check<E: Display>(
+    out: &File,
+    part: &Path,
+    check: impl FnOnce(&Path) -> Result<(), E>,
+) -> Result<(), Failure> {
+    let sync_failure = |error| io_failure("sync", part, &error);
+    thread::scope(|scope| {
+        let syncing = thread::Builder::new()
+            .spawn_scoped(scope, || durable::sync_output(out, part))
+            .map_err(sync_failure)?;
+        let checked = check(part);
+
+        let synced = syncing.join();
+        let synced = synced.unwrap_or_else(|payload| panic::resume_unwind(payload));
+        synced.map_err(sync_failure)?;
+        checked.map_err(Failure::error)
+    })
+}
+
 fn io_failure(action: &str, file: &Path, error: &io::Error) -> Failure {
     Failure::error(format!("failed to {action} {}: {error}", file.display()))
 }
@@ -107,7 +129,7 @@ async fn receive(
     client: &Client,
     part: &Path,
     mut on_progress: impl FnMut(u64, u64),
-) -> Result<String, Failure> {
+) -> Result<(File, String), Failure> {
     // As in etcdctl, only the owner may read the file, because a snapshot contains all data. A file left by an
     // earlier attempt could have a wider mode, or be a link.
     let _ = safe_path::remove_file(part);
@@ -131,8 +153,7 @@ async fn receive(
     if remaining != Some(0) {
         return Err(Failure::error("the snapshot stream ended unexpectedly"));
     }
-    durable::sync_output(&out, part).map_err(|e| io_failure("sync", part, &e))?;
-    Ok(version)
+    Ok((out, version))
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ pub const DIGEST_BYTES: usize = 32;
 
 /// Page sizes are multiples of this. A file whose length is 32 above a multiple has a trailer, by etcd's own rule.
 const SECTOR_BYTES: u64 = 512;
-const CHUNK_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 128 << 10;
 
 /// Requirements on the SHA-256 trailer of a snapshot file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

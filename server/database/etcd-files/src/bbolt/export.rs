@@ -15,10 +15,10 @@ use prost::Message;
 use super::schema::{
     ALARM, AUTH, AUTH_ENABLED, AUTH_REVISION, AUTH_ROLES, AUTH_USERS, CA, CLUSTER, CLUSTER_VERSION,
     CONF_STATE, CONSISTENT_INDEX, FINISHED_COMPACT, KEY, LEASE, MEMBERS, MEMBERS_REMOVED, META,
-    SCHEDULED_COMPACT, STAMPS, STORAGE_VERSION, SnapshotTables, TERM, json, revision_key,
+    SCHEDULED_COMPACT, STORAGE_VERSION, SnapshotTables, TERM, json, revision_key,
 };
 use super::stamps::StampWriter;
-use super::writer::{BoltWriter, BucketWriter};
+use super::writer::{BoltWriter, BucketTree};
 
 /// Writer of an etcd snapshot.
 #[derive(Debug)]
@@ -29,7 +29,9 @@ pub struct EtcdSnapshotWriter {
 /// Writer of the records of a snapshot, in revision order.
 #[derive(Debug)]
 pub struct RecordWriter<'a> {
-    bucket: BucketWriter<'a>,
+    file: &'a mut BoltWriter,
+    tree: BucketTree,
+    stamps: StampWriter,
 }
 
 impl RecordWriter<'_> {
@@ -45,13 +47,22 @@ impl RecordWriter<'_> {
     ) -> Result<(), StorageError> {
         // A tombstone contains only the key, as in etcd.
         let value = if tombstone { key_field(kv) } else { kv };
-        self.bucket.put(&revision_key(revision, tombstone), value)
+        let key = revision_key(revision, tombstone);
+        self.file.put(&mut self.tree, &key, value)
+    }
+
+    /// Adds the time and user of a record. The records of one main revision share their stamp, so only the first counts.
+    ///
+    /// # Errors
+    /// Returns an error if the write fails.
+    pub fn stamp(&mut self, main: i64, stamp: &[u8]) -> Result<(), StorageError> {
+        self.stamps.add(self.file, main, stamp)
     }
 
     /// Returns the size of the snapshot so far in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.bucket.bytes()
+        self.file.bytes()
     }
 }
 
@@ -64,26 +75,21 @@ impl EtcdSnapshotWriter {
         }
     }
 
-    /// Writes the records that `write_records` supplies.
+    /// Writes the records and stamps that `write_records` supplies.
     pub fn records<E: From<StorageError>>(
         &mut self,
         write_records: impl FnOnce(&mut RecordWriter<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut records = RecordWriter {
-            bucket: self.file.bucket(KEY),
+            file: &mut self.file,
+            tree: BucketTree::default(),
+            stamps: StampWriter::default(),
         };
         write_records(&mut records)?;
-        records.bucket.finish().map_err(E::from)
-    }
 
-    /// Writes the stamps that `write_stamps` supplies.
-    pub fn stamps(
-        &mut self,
-        write_stamps: impl FnOnce(&mut StampWriter<'_>) -> Result<(), StorageError>,
-    ) -> Result<(), StorageError> {
-        let mut stamps = StampWriter::new(self.file.bucket(STAMPS));
-        write_stamps(&mut stamps)?;
-        stamps.finish()
+        let RecordWriter { file, tree, stamps } = records;
+        file.finish_bucket(KEY, tree)?;
+        stamps.finish(file).map_err(E::from)
     }
 
     /// Writes the encoded leases.

@@ -1,5 +1,7 @@
 //! Reads an etcd snapshot or database file entry by entry and validates it.
 
+use std::{panic, thread};
+
 use bytes::Bytes;
 use kvorum_core::types::{LeaseId, Revision};
 use kvorum_proto::authpb::{Role, User};
@@ -9,10 +11,9 @@ use kvorum_proto::mvccpb::KeyValue;
 use kvorum_storage::StorageError;
 use prost::Message;
 
-use super::checksum::ChecksumPolicy;
-
+use super::checksum::{ChecksumPolicy, checked_len};
 use super::read_at::{ReadAt, corrupt};
-use super::reader::BoltFile;
+use super::reader::{BoltFile, Element};
 use super::schema::{
     ALARM, AUTH, AUTH_ENABLED, AUTH_REVISION, AUTH_ROLES, AUTH_USERS, CA, CLUSTER, CLUSTER_VERSION,
     CONF_STATE, CONSISTENT_INDEX, FINISHED_COMPACT, KEY, LEASE, MEMBERS, MEMBERS_REMOVED, META,
@@ -64,15 +65,40 @@ pub struct SnapshotSummary {
 
 /// Reads and validates a snapshot, and passes each entry to `visit`. `name` is used in error messages only.
 ///
+/// The SHA-256 is verified on a second thread meanwhile, so the entries count only if the result is `Ok`. A record shares
+/// a large buffer with its neighbors; copy what has to be kept.
+///
 /// # Errors
 /// Returns an error if the file is corrupt, was not written by etcd or cannot be read, or the error of `visit`.
-pub fn read_snapshot<S: ReadAt>(
+pub fn read_snapshot<S: ReadAt + Sync>(
     source: S,
     name: &str,
     trailer: ChecksumPolicy,
+    visit: impl FnMut(SnapshotItem) -> Result<(), StorageError>,
+) -> Result<SnapshotSummary, StorageError> {
+    if trailer == ChecksumPolicy::Ignored {
+        return read_entries(&source, name, visit);
+    }
+
+    thread::scope(|scope| {
+        let checking = thread::Builder::new()
+            .spawn_scoped(scope, || checked_len(&source, name, trailer))
+            .map_err(|error| StorageError::io(name, "start a thread to verify", error))?;
+        let summary = read_entries(&source, name, visit);
+
+        // A wrong checksum explains any other error.
+        let checked = checking.join();
+        checked.unwrap_or_else(|payload| panic::resume_unwind(payload))?;
+        summary
+    })
+}
+
+fn read_entries(
+    source: impl ReadAt,
+    name: &str,
     mut visit: impl FnMut(SnapshotItem) -> Result<(), StorageError>,
 ) -> Result<SnapshotSummary, StorageError> {
-    let mut file = BoltFile::open(source, name, trailer)?;
+    let mut file = BoltFile::open(source, name, ChecksumPolicy::Ignored)?;
     let buckets = file.buckets().to_vec();
     for required in [KEY, META] {
         if !buckets.iter().any(|bucket| bucket.name == required) {
@@ -105,15 +131,10 @@ pub fn read_snapshot<S: ReadAt>(
             continue;
         }
 
-        file.for_each(bucket, |key, value| {
-            summary.update(key);
-            summary.update(value);
-            let entry = BucketEntry {
-                name,
-                bucket: &bucket.name,
-                key,
-                value,
-            };
+        file.for_each_element(bucket, |element| {
+            summary.update(element.key);
+            summary.update(element.value);
+            let entry = BucketEntry::new(name, &bucket.name, element);
             match summary.add(&entry, &mut stamps)? {
                 Some(item) => visit(item),
                 None => Ok(()),
@@ -131,19 +152,35 @@ pub fn read_snapshot<S: ReadAt>(
 
 /// Reads only the members, the applied index and the auth revision from a database file.
 pub fn read_members(source: impl ReadAt, name: &str) -> Result<SnapshotTables, StorageError> {
+    read_buckets(source, name, &[META, MEMBERS, MEMBERS_REMOVED, AUTH])
+}
+
+/// Reads only the users, the roles, the state of authentication and kvorum's own rows. Does not verify the SHA-256.
+pub fn read_access(source: impl ReadAt, name: &str) -> Result<SnapshotTables, StorageError> {
+    read_buckets(source, name, &[AUTH, AUTH_ROLES, AUTH_USERS, CA])
+}
+
+fn read_buckets(
+    source: impl ReadAt,
+    name: &str,
+    wanted: &[&[u8]],
+) -> Result<SnapshotTables, StorageError> {
     let mut file = BoltFile::open(source, name, ChecksumPolicy::Ignored)?;
+    let mut buckets = file.buckets().to_vec();
+    buckets.retain(|bucket| wanted.contains(&&*bucket.name));
+
     let mut summary = SnapshotSummary::default();
-    for bucket in file.buckets().to_vec() {
-        if [META, MEMBERS, MEMBERS_REMOVED, AUTH].contains(&&*bucket.name) {
-            file.for_each(&bucket, |key, value| {
-                summary.add_small(&BucketEntry {
-                    name,
-                    bucket: &bucket.name,
-                    key,
-                    value,
-                })
-            })?;
-        }
+    let mut stamps = StampReader::default();
+    for bucket in &buckets {
+        file.for_each_element(bucket, |element| {
+            let entry = BucketEntry::new(name, &bucket.name, element);
+            match summary.add(&entry, &mut stamps)? {
+                Some(SnapshotItem::User(user)) => summary.tables.users.push(user),
+                Some(SnapshotItem::Role(role)) => summary.tables.roles.push(role),
+                _ => {}
+            }
+            Ok(())
+        })?;
     }
 
     Ok(summary.tables)
@@ -155,9 +192,20 @@ struct BucketEntry<'a> {
     bucket: &'a [u8],
     key: &'a [u8],
     value: &'a [u8],
+    page: &'a Bytes,
 }
 
-impl BucketEntry<'_> {
+impl<'a> BucketEntry<'a> {
+    const fn new(name: &'a str, bucket: &'a [u8], element: Element<'a>) -> Self {
+        Self {
+            name,
+            bucket,
+            key: element.key,
+            value: element.value,
+            page: element.page,
+        }
+    }
+
     fn invalid(&self, reason: &str) -> StorageError {
         let bucket = String::from_utf8_lossy(self.bucket);
         let key = self
@@ -190,8 +238,11 @@ impl BucketEntry<'_> {
     }
 
     fn message<M: Message + Default>(&self, bytes: &[u8]) -> Result<M, StorageError> {
-        M::decode(Bytes::copy_from_slice(bytes))
-            .map_err(|e| self.invalid(&format!("cannot be decoded: {e}")))
+        self.decode(Bytes::copy_from_slice(bytes))
+    }
+
+    fn decode<M: Message + Default>(&self, bytes: Bytes) -> Result<M, StorageError> {
+        M::decode(bytes).map_err(|e| self.invalid(&format!("cannot be decoded: {e}")))
     }
 
     fn revision(&self) -> Result<i64, StorageError> {
@@ -205,7 +256,7 @@ impl BucketEntry<'_> {
         let (revision, tombstone) = read_revision(self.key)
             .filter(|(revision, _)| revision.main > 0)
             .ok_or_else(|| self.invalid("is not a revision"))?;
-        let kv: KeyValue = self.message(self.value)?;
+        let kv: KeyValue = self.decode(self.page.slice_ref(self.value))?;
         if self.value.is_empty() {
             return Ok(SnapshotItem::RevisionBump(revision.main));
         }

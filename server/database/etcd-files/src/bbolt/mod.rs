@@ -30,7 +30,7 @@ mod tests;
 
 pub use checksum::{ChecksumPolicy, DIGEST_BYTES, Sha256Hasher};
 pub use export::EtcdSnapshotWriter;
-pub use import::{SnapshotItem, SnapshotSummary, read_members, read_snapshot};
+pub use import::{SnapshotItem, SnapshotSummary, read_access, read_members, read_snapshot};
 pub use read_at::ReadAt;
 pub use reader::{BoltFile, Bucket};
 pub use schema::{ConfState, EtcdMember, SnapshotTables};

@@ -4,6 +4,7 @@
 //! that are referenced twice are rejected (they could form a cycle), and errors name the page and its offset. No input
 //! causes a panic.
 
+use bytes::Bytes;
 use kvorum_storage::StorageError;
 
 use super::checksum::{ChecksumPolicy, checked_len};
@@ -11,7 +12,7 @@ use super::page::{
     BRANCH, BUCKET_BYTES, ELEMENT_BYTES, HEADER_BYTES, Header, IS_BUCKET, KEY_BYTES_MAX, LEAF,
     Meta, PAGE_BYTES_MAX, PAGE_BYTES_MIN, u32_at, u64_at,
 };
-use super::read_at::{ADVICE, ReadAt, corrupt, read_at};
+use super::read_at::{ADVICE, ReadAhead, ReadAt, corrupt, read_at};
 
 /// Maximum size of a leaf with its overflow pages in bytes: far above the largest request size that etcd can be
 /// configured for.
@@ -29,6 +30,7 @@ pub struct BoltFile<S> {
     source: S,
     name: String,
     meta: Meta,
+    pages: ReadAhead,
     /// Bitmap of the pages that were already read.
     pages_read: Vec<u64>,
     buckets: Vec<Bucket>,
@@ -53,15 +55,17 @@ enum BucketLocation {
 struct Page {
     id: u64,
     header: Header,
-    bytes: Vec<u8>,
+    bytes: Bytes,
 }
 
 /// Key-value pair or nested bucket in a leaf.
 #[derive(Clone, Copy, Debug)]
-struct Element<'a> {
+pub(super) struct Element<'a> {
     is_bucket: bool,
-    key: &'a [u8],
-    value: &'a [u8],
+    pub(super) key: &'a [u8],
+    pub(super) value: &'a [u8],
+    /// Buffer that contains both.
+    pub(super) page: &'a Bytes,
 }
 
 impl<S: ReadAt> BoltFile<S> {
@@ -74,6 +78,7 @@ impl<S: ReadAt> BoltFile<S> {
         let mut file = Self {
             source,
             name: name.to_owned(),
+            pages: ReadAhead::new(meta.pages * meta.page_bytes),
             meta,
             // Bounded by the file length, as each page must exist.
             pages_read: vec![0; words],
@@ -110,6 +115,14 @@ impl<S: ReadAt> BoltFile<S> {
         bucket: &Bucket,
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
+        self.for_each_element(bucket, |element| visit(element.key, element.value))
+    }
+
+    pub(super) fn for_each_element(
+        &mut self,
+        bucket: &Bucket,
+        mut visit: impl FnMut(Element<'_>) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
         let name = String::from_utf8_lossy(&bucket.name).into_owned();
         let mut order = KeyOrderCheck::default();
         let mut visit_element = |file: &Self, element: Element<'_>| {
@@ -117,7 +130,7 @@ impl<S: ReadAt> BoltFile<S> {
                 let reason = format!("unexpected nested bucket in {name:?}");
                 return Err(corrupt(&file.name, reason));
             }
-            visit(element.key, element.value)
+            visit(element)
         };
         match &bucket.location {
             BucketLocation::Paged(root) => self.descend(*root, &mut order, &mut visit_element),
@@ -239,8 +252,7 @@ impl<S: ReadAt> BoltFile<S> {
         let page_bytes = self.meta.page_bytes;
         // Cannot overflow, because `meta.pages * page_bytes` is at most the file length.
         let offset = id * page_bytes;
-        let mut head = [0; HEADER_BYTES];
-        read_at(&self.source, &self.name, offset, &mut head)?;
+        let head = self.read(offset, HEADER_BYTES as u64)?;
 
         let header = Header::read(&head).ok_or_else(|| self.corrupt_page(id, "has no header"))?;
         if header.id != id {
@@ -267,9 +279,13 @@ impl<S: ReadAt> BoltFile<S> {
         }
 
         self.mark_read(id, span)?;
-        let mut bytes = vec![0; usize::try_from(span * page_bytes).unwrap_or(0)];
-        read_at(&self.source, &self.name, offset, &mut bytes)?;
+        let bytes = self.read(offset, span * page_bytes)?;
         Ok(Page { id, header, bytes })
+    }
+
+    fn read(&mut self, offset: u64, bytes: u64) -> Result<Bytes, StorageError> {
+        self.pages
+            .read(&self.source, &self.name, offset..offset + bytes)
     }
 
     /// Marks `span` pages from `id` on as read. Fails if one of them already was.
@@ -297,7 +313,7 @@ impl<S: ReadAt> BoltFile<S> {
         Ok(Page {
             id: self.meta.root,
             header,
-            bytes: image.to_vec(),
+            bytes: Bytes::copy_from_slice(image),
         })
     }
 
@@ -327,6 +343,7 @@ fn element(page: &Page, index: usize) -> Option<Element<'_>> {
         is_bucket: flags & IS_BUCKET != 0,
         key: page.bytes.get(start..key_end)?,
         value: page.bytes.get(key_end..end)?,
+        page: &page.bytes,
     })
 }
 

@@ -95,9 +95,9 @@ pub struct SnapshotTables {
     /// Auth revision: incremented by each change of users, roles or permissions; 1 initially.
     pub auth_revision: u64,
     pub auth_enabled: bool,
-    /// Users to export. [`super::read_snapshot`] passes users to its callback instead.
+    /// Users. [`super::read_snapshot`] passes them to its callback instead.
     pub users: Vec<User>,
-    /// Roles to export. Treated like `users`.
+    /// Roles. Treated like `users`.
     pub roles: Vec<Role>,
     /// kvorum's own metadata rows: the cluster CA and the cluster settings, with encrypted secrets.
     pub native_rows: Vec<(String, Bytes)>,

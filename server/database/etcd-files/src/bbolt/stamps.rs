@@ -9,36 +9,29 @@ use kvorum_core::mvcc::stamp::STAMP_BYTES_MAX;
 use kvorum_storage::StorageError;
 use prost::encoding::{decode_varint, encode_varint};
 
-use super::writer::BucketWriter;
+use super::schema::STAMPS;
+use super::writer::{BoltWriter, BucketTree};
 
 /// Size at which a row is complete, in bytes.
 const ROW_BYTES: usize = 32 << 10;
 
 /// Writer of the stamps of a snapshot, in revision order.
-#[derive(Debug)]
-pub struct StampWriter<'a> {
-    bucket: BucketWriter<'a>,
+#[derive(Debug, Default)]
+pub(super) struct StampWriter {
+    tree: BucketTree,
     row: Vec<u8>,
     /// First and last revision in `row`.
     first: i64,
     last: i64,
 }
 
-impl<'a> StampWriter<'a> {
-    pub(super) fn new(bucket: BucketWriter<'a>) -> Self {
-        Self {
-            bucket,
-            row: Vec::new(),
-            first: 0,
-            last: 0,
-        }
-    }
-
-    /// Adds the stamp of a record. The records of one main revision share their stamp, so only the first counts.
-    ///
-    /// # Errors
-    /// Returns an error if the write fails.
-    pub fn stamp(&mut self, main: i64, stamp: &[u8]) -> Result<(), StorageError> {
+impl StampWriter {
+    pub(super) fn add(
+        &mut self,
+        file: &mut BoltWriter,
+        main: i64,
+        stamp: &[u8],
+    ) -> Result<(), StorageError> {
         if stamp.is_empty() || main == self.last {
             return Ok(());
         }
@@ -52,21 +45,26 @@ impl<'a> StampWriter<'a> {
         self.last = main;
 
         if self.row.len() >= ROW_BYTES {
-            self.write_row()?;
+            self.write_row(file)?;
         }
         Ok(())
     }
 
-    fn write_row(&mut self) -> Result<(), StorageError> {
+    fn write_row(&mut self, file: &mut BoltWriter) -> Result<(), StorageError> {
         let row = std::mem::take(&mut self.row);
-        self.bucket.put(&self.first.to_be_bytes(), &row)
+        file.put(&mut self.tree, &self.first.to_be_bytes(), &row)
     }
 
-    pub(super) fn finish(mut self) -> Result<(), StorageError> {
-        if !self.row.is_empty() {
-            self.write_row()?;
+    /// Completes the bucket. A snapshot without stamps has none.
+    pub(super) fn finish(mut self, file: &mut BoltWriter) -> Result<(), StorageError> {
+        if self.last == 0 {
+            return Ok(());
         }
-        self.bucket.finish()
+
+        if !self.row.is_empty() {
+            self.write_row(file)?;
+        }
+        file.finish_bucket(STAMPS, self.tree)
     }
 }
 
@@ -85,19 +83,19 @@ struct StampRow {
 }
 
 impl StampRow {
-    /// Decodes the next stamp; `None` at the end of the row, or if the row is invalid.
-    fn take_stamp(&mut self) -> Option<(i64, Bytes)> {
-        let mut rest = self.rest.clone();
+    /// Advances to the next stamp, and returns its length; `None` at the end of the row, or if the row is invalid.
+    fn next_len(&mut self) -> Option<usize> {
+        let mut rest = &self.rest[..];
         let distance = decode_varint(&mut rest).ok()?;
         let len = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
         if len > STAMP_BYTES_MAX.min(rest.len()) {
             return None;
         }
 
+        let head_bytes = self.rest.len() - rest.len();
         self.main = self.main.checked_add_unsigned(distance)?;
-        let stamp = rest.copy_to_bytes(len);
-        self.rest = rest;
-        Some((self.main, stamp))
+        self.rest.advance(head_bytes);
+        Some(len)
     }
 }
 
@@ -111,7 +109,8 @@ impl StampReader {
 
         let mut checked = row.clone();
         while !checked.rest.is_empty() {
-            checked.take_stamp()?;
+            let len = checked.next_len()?;
+            checked.rest.advance(len);
         }
 
         self.rows.push_back(row);
@@ -123,8 +122,8 @@ impl StampReader {
         while self.current.0 < main
             && let Some(row) = self.rows.front_mut()
         {
-            match row.take_stamp() {
-                Some(next) => self.current = next,
+            match row.next_len() {
+                Some(len) => self.current = (row.main, row.rest.split_to(len)),
                 None => drop(self.rows.pop_front()),
             }
         }

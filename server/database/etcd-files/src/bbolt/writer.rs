@@ -1,7 +1,6 @@
 //! Writes a bbolt file sequentially, from the leaves up.
 //!
-//! Pairs are added in key order, one bucket after the other. Full pages are written immediately, so that memory holds
-//! only
+//! The pairs of a bucket are added in key order. Full pages are written immediately, so that memory holds only
 //! one page per tree level. The two meta pages at the front contain the root and the file length and are written last;
 //! without them, the file is not a valid bbolt file.
 
@@ -34,8 +33,7 @@ pub struct BoltWriter {
 /// Writer of one bucket.
 #[derive(Debug)]
 pub struct BucketWriter<'a> {
-    out: &'a mut PageWriter,
-    roots: &'a mut Vec<(Vec<u8>, u64)>,
+    file: &'a mut BoltWriter,
     name: Vec<u8>,
     tree: BucketTree,
 }
@@ -58,11 +56,30 @@ impl BoltWriter {
     /// Starts a bucket. Its pairs must be added in ascending key order.
     pub fn bucket(&mut self, name: &[u8]) -> BucketWriter<'_> {
         BucketWriter {
-            out: &mut self.out,
-            roots: &mut self.roots,
+            file: self,
             name: name.to_vec(),
             tree: BucketTree::default(),
         }
+    }
+
+    /// Appends a pair to a bucket. The pages of several buckets may alternate.
+    pub(super) fn put(
+        &mut self,
+        tree: &mut BucketTree,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(), StorageError> {
+        tree.put(&mut self.out, key, value, 0)
+    }
+
+    pub(super) fn finish_bucket(
+        &mut self,
+        name: &[u8],
+        tree: BucketTree,
+    ) -> Result<(), StorageError> {
+        let root = tree.finish(&mut self.out)?;
+        self.roots.push((name.to_vec(), root));
+        Ok(())
     }
 
     /// Returns the total size of the pages so far in bytes.
@@ -109,20 +126,12 @@ impl BucketWriter<'_> {
     /// # Errors
     /// Returns an error if the write fails, or the key is empty, longer than 32 KiB or not above the previous one.
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
-        self.tree.put(self.out, key, value, 0)
-    }
-
-    /// Returns the total size of the pages of the whole file so far in bytes.
-    #[must_use]
-    pub fn bytes(&self) -> u64 {
-        self.out.bytes()
+        self.file.put(&mut self.tree, key, value)
     }
 
     /// Completes the bucket.
     pub fn finish(self) -> Result<(), StorageError> {
-        let root = self.tree.finish(self.out)?;
-        self.roots.push((self.name, root));
-        Ok(())
+        self.file.finish_bucket(&self.name, self.tree)
     }
 }
 
@@ -194,7 +203,7 @@ type Child = (Vec<u8>, u64);
 
 /// Tree of one bucket, under construction.
 #[derive(Debug, Default)]
-struct BucketTree {
+pub(super) struct BucketTree {
     leaf: Leaf,
     levels: Vec<Branch>,
     last: Vec<u8>,

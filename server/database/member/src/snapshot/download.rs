@@ -24,7 +24,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use crate::handle::MaintenanceHandle;
 use crate::runtime::free_space::DiskSpace;
 use crate::snapshot::etcd_tables::etcd_tables;
-use crate::snapshot::latest::{LatestVersions, Selected, WrittenRecords};
+use crate::snapshot::latest::{LatestVersions, Selected};
 use crate::snapshot::site_state::{envelope_row, native_rows};
 use crate::state::MemberState;
 use crate::state::inputs::StoreInput;
@@ -33,8 +33,10 @@ use crate::state::store::recovery::state_machine_options;
 
 /// Bytes of the file in one message, as in etcd.
 const BLOB_BYTES: usize = 32 << 10;
-/// Maximum number of chunks queued for a client.
-const QUEUE_LEN: usize = 4;
+/// Bytes that the snapshot's thread reads and passes on together, which saves most switches between the threads.
+const BLOCK_BYTES: usize = 4 * BLOB_BYTES;
+/// Maximum number of blocks queued for a client.
+const QUEUE_LEN: usize = 2;
 /// Disk space that must stay free for the log and the state, in bytes.
 const RESERVE_BYTES: u64 = 32 << 20;
 /// Bytes written between two checks of the free disk space.
@@ -108,7 +110,9 @@ pub struct SnapshotChunk {
 /// Bytes of a snapshot, followed by their SHA-256. Dropping it cancels the snapshot.
 #[derive(Debug)]
 pub struct SnapshotStream {
-    chunks: mpsc::Receiver<Result<SnapshotChunk, SnapshotError>>,
+    blocks: mpsc::Receiver<Result<SnapshotChunk, SnapshotError>>,
+    /// What is left of the last block.
+    rest: Option<SnapshotChunk>,
 }
 
 impl SnapshotStream {
@@ -118,7 +122,23 @@ impl SnapshotStream {
     /// Returns an error if the disk has no space for the snapshot, the state store cannot be read, or the temporary
     /// file cannot be written or read.
     pub async fn next(&mut self) -> Result<Option<SnapshotChunk>, SnapshotError> {
-        self.chunks.recv().await.transpose()
+        if self.rest.is_none() {
+            self.rest = self.blocks.recv().await.transpose()?;
+        }
+
+        let Some(rest) = self
+            .rest
+            .as_mut()
+            .filter(|rest| rest.blob.len() > BLOB_BYTES)
+        else {
+            return Ok(self.rest.take());
+        };
+        let blob = rest.blob.split_to(BLOB_BYTES);
+        Ok(Some(SnapshotChunk {
+            remaining_bytes: rest.remaining_bytes + rest.blob.len() as u64,
+            blob,
+            revision: rest.revision,
+        }))
     }
 }
 
@@ -169,13 +189,13 @@ impl MaintenanceHandle<'_> {
         check_space(&shared.options.data_dir, estimate(&shared, content))?;
         flushed(&shared).await?;
 
-        let (sender, chunks) = mpsc::channel(QUEUE_LEN);
+        let (sender, blocks) = mpsc::channel(QUEUE_LEN);
         let work = move || run(shared, content, &sender, permit);
         let spawned = std::thread::Builder::new()
             .name("snapshot".into())
             .spawn(work);
         spawned.map_err(|e| SnapshotError::Storage(format!("failed to start a thread: {e}")))?;
-        Ok(SnapshotStream { chunks })
+        Ok(SnapshotStream { blocks, rest: None })
     }
 }
 
@@ -290,17 +310,7 @@ fn write_temp_file(
         }
         _ => None,
     };
-    let written = write_records(shared, sender, &view, selection, &mut writer)?;
-
-    // A second pass, because buckets are written one after the other, and the stamps may not fit into memory.
-    let mut written = written.iter();
-    writer.stamps(|out| {
-        view.records(|record| match written.next() {
-            Some(true) => out.stamp(record.revision.main, record.stamp),
-            _ => Ok(()),
-        })
-    })?;
-
+    write_records(shared, sender, &view, selection, &mut writer)?;
     writer.leases(&restored.leases)?;
     let bytes = writer.finish(&tables)?;
     tracing::info!(
@@ -323,11 +333,10 @@ fn write_records(
     view: &StateView<'_>,
     mut selection: Option<LatestVersions>,
     writer: &mut EtcdSnapshotWriter,
-) -> Result<WrittenRecords, SnapshotError> {
+) -> Result<(), SnapshotError> {
     let mut count = 0u64;
     let mut next_check = SPACE_CHECK_BYTES;
 
-    let mut written = WrittenRecords::default();
     writer.records(|out| {
         view.try_records::<SnapshotError>(|record| {
             if out.bytes() >= next_check {
@@ -349,20 +358,20 @@ fn write_records(
                 Some(selection) => selection.select(&shared.store.read(), record),
                 None => Selected::Whole,
             };
-            written.push(!matches!(selected, Selected::Nothing));
             let kv = match &selected {
                 Selected::Nothing => return Ok(()),
                 Selected::Whole => record.kv,
                 Selected::Stub(kv) => kv,
             };
-            Ok(out.record(record.revision, record.tombstone, kv)?)
+            out.record(record.revision, record.tombstone, kv)?;
+            Ok(out.stamp(record.revision.main, record.stamp)?)
         })
     })?;
 
     if selection.is_some_and(|selection| shared.store.read().compacted() > selection.revision) {
         return Err(Error::Compacted.into());
     }
-    Ok(written)
+    Ok(())
 }
 
 /// Returns the metadata in etcd's form.
@@ -425,8 +434,8 @@ fn send(spooled: &Spooled, sender: &Sender) -> Result<u64, SnapshotError> {
     let mut digest = Sha256Hasher::default();
     let mut sent = 0;
     while sent < bytes {
-        let remaining = usize::try_from(bytes - sent).unwrap_or(BLOB_BYTES);
-        let mut blob = vec![0; remaining.min(BLOB_BYTES)];
+        let remaining = usize::try_from(bytes - sent).unwrap_or(BLOCK_BYTES);
+        let mut blob = vec![0; remaining.min(BLOCK_BYTES)];
         let read = file.read_at(sent, &mut blob);
         read.map_err(|e| {
             SnapshotError::Storage(format!("failed to read the temporary snapshot file: {e}"))

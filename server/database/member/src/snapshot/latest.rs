@@ -80,26 +80,3 @@ impl LatestVersions {
         Selected::Stub(encoding::encode(&mut self.arena, &stub))
     }
 }
-
-/// Which records of a view were written, in order, at one bit for each.
-#[derive(Debug, Default)]
-pub(super) struct WrittenRecords {
-    words: Vec<u64>,
-    count: usize,
-}
-
-impl WrittenRecords {
-    const WORD_BITS: usize = u64::BITS as usize;
-
-    pub(super) fn push(&mut self, is_written: bool) {
-        let (word, bit) = (self.count / Self::WORD_BITS, self.count % Self::WORD_BITS);
-        self.words.resize(word + 1, 0);
-        self.words[word] |= u64::from(is_written) << bit;
-        self.count += 1;
-    }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = bool> {
-        let positions = 0..self.count;
-        positions.map(|n| (self.words[n / Self::WORD_BITS] >> (n % Self::WORD_BITS)) & 1 == 1)
-    }
-}

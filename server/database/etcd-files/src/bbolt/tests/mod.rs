@@ -169,6 +169,37 @@ fn walk(
 }
 
 #[test]
+fn stamps_round_trip_between_the_pages_of_their_records() {
+    let revisions = 2..6000;
+    let pair = |main: i64| kv("a", main, &vec![7; main.unsigned_abs() as usize % 700]);
+    let stamp = |main: i64| match main % 5 {
+        0 => Bytes::new(),
+        _ => Bytes::from(format!("stamp of {main}")),
+    };
+
+    let file = file();
+    let mut writer = EtcdSnapshotWriter::new(file.clone(), PathBuf::from("f"));
+    let written = writer.records(|out| {
+        revisions.clone().try_for_each(|main| {
+            out.record(Revision::first_of(main), false, &pair(main).encode_to_vec())?;
+            out.stamp(main, &stamp(main))
+        })
+    });
+    written.expect("written");
+    writer.finish(&tables()).expect("written");
+
+    let expected = revisions.map(|main| SnapshotItem::Record {
+        revision: Revision::first_of(main),
+        tombstone: false,
+        kv: pair(main),
+        stamp: stamp(main),
+    });
+    let bytes = with_digest(content(&*file));
+    let (_, items) = walk(&bytes, ChecksumPolicy::Required).expect("valid");
+    assert!(items.into_iter().eq(expected));
+}
+
+#[test]
 fn users_and_roles_round_trip() {
     let user = User {
         name: Bytes::from_static(b"u"),
