@@ -397,9 +397,17 @@ async fn failed_restore_leaves_the_member_in_place() {
         run_failing(&[&args, flags].concat())
     };
 
+    // Only the checksum itself is wrong in this one.
+    let altered = dir.path().join("altered.db");
+    let mut bytes = fs::read(&file).expect("exists");
+    *bytes.last_mut().expect("is not empty") ^= 1;
+    fs::write(&altered, bytes).expect("writes");
+
     for flag in ["--dry-run", "--replace-files"] {
-        let printed = restore(&truncated, &[flag]);
-        assert!(!data.join("replaced").exists(), "{printed}");
+        for bad in [&truncated, &altered] {
+            let printed = restore(bad, &[flag]);
+            assert!(!data.join("replaced").exists(), "{printed}");
+        }
     }
 
     fs::write(data.join("notes.txt"), "").expect("writes");

@@ -132,23 +132,24 @@ impl RestoreArgs {
             .transpose()?;
         let prepared = self.prepare(from, recovery_key.as_ref())?;
 
-        // A restore into an empty directory leaves nothing behind if it fails, so it need not read the backups twice.
+        // A restore into an empty directory leaves nothing behind if it fails, so it need not read the source twice.
         let mut verified = None;
         if self.dry_run || self.replace_files {
             set_aside::check_empty_after_move(&current.data_dir)?;
 
             let mut progress = Progress::of("verifying the source");
-            let verify = |prepared: &PreparedRestore| {
-                prepared.verify(&current.data_dir, |step| show_step(&mut progress, step))
-            };
-            verified = prepared.as_ref().map(verify).transpose()?;
+            let dir = &current.data_dir;
+            verified = Some(match &prepared {
+                Some(prepared) => prepared.verify(dir, |step| show_step(&mut progress, step))?,
+                None => self
+                    .snapshot_source(from, recovery_key.as_ref(), &current)
+                    .contents(dir)?,
+            });
         }
 
         let access = self.access(from, prepared.as_ref(), recovery_key.as_ref(), &current)?;
         self.show(&describe_access(&access));
-        if self.dry_run {
-            let file = self.snapshot_source(from, recovery_key.as_ref(), &current);
-            let contents = verified.map_or_else(|| file.contents(&current.data_dir), Ok)?;
+        if let Some(contents) = verified.filter(|_| self.dry_run) {
             return self.drill_report(from, prepared.as_ref(), contents, &access);
         }
         ensure!(
@@ -276,7 +277,7 @@ impl RestoreArgs {
         Ok(None)
     }
 
-    /// Decides which access the restored cluster gets. A snapshot file is verified on the way.
+    /// Decides which access the restored cluster gets.
     fn access(
         &self,
         from: &str,

@@ -13,7 +13,7 @@ use kvorum_proto::kvorumpb::cluster_setting::Value;
 use kvorum_types::Timestamp;
 
 use crate::format::Digest;
-use crate::offline::{OfflineError, open};
+use crate::offline::{OfflineError, open, reject_database_copy};
 
 /// What a restore would give.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,11 +34,14 @@ pub(super) struct LiveKeys(HashSet<u128>);
 impl LiveKeys {
     /// Reads all of a snapshot file.
     pub(super) fn of_snapshot(file: &Path) -> Result<(Self, RestoreContents), OfflineError> {
+        let source = open(file)?;
+        reject_database_copy(file)?;
+
         let mut keys = Self::default();
         let mut unix_ms = None;
         let name = file.display().to_string();
 
-        let summary = read_snapshot(open(file)?, &name, ChecksumPolicy::Required, |item| {
+        let summary = read_snapshot(source, &name, ChecksumPolicy::Required, |item| {
             if let SnapshotItem::Record {
                 tombstone,
                 kv,

@@ -11,6 +11,7 @@ mod latest_access;
 mod live_leases;
 mod options;
 mod point_in_time;
+mod record_queue;
 mod site_state;
 mod snapshot;
 mod snapshot_copy;

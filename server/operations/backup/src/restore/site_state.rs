@@ -6,7 +6,7 @@ use kvorum_core::auth::AuthStore;
 use kvorum_core::backend::MetadataWrite;
 use kvorum_core::ca::CaState;
 use kvorum_core::console::ConsoleStore;
-use kvorum_etcd_files::bbolt::{ChecksumPolicy, SnapshotItem, SnapshotTables, read_snapshot};
+use kvorum_etcd_files::bbolt::{SnapshotTables, read_access};
 use kvorum_member::settings::seal_purpose;
 use kvorum_member::{SITE_RECORD, SiteState};
 use kvorum_pki::recovery_key::RecoveryKey;
@@ -29,25 +29,23 @@ const CA_NOT_RESTORED: &str = "the cluster CA and the stored secrets were not re
                                CA, and rejects certificates of the old one. To keep them, use `kvorum restore \
                                --recovery-key`, or --pki-dir with the pki directory of an old member";
 
-/// Reads all of a snapshot file, and returns its users, its CA and its settings.
+/// Returns the users, the CA and the settings of a snapshot file. Reads nothing else, so the file is not verified yet.
 pub(super) fn read_site_state(file: &Path) -> Result<SiteState, OfflineError> {
     let source = open(file)?;
     reject_database_copy(file)?;
+    let tables = read_access(source, &file.display().to_string())?;
 
     let mut auth = AuthStore::default();
-    let name = file.display().to_string();
-    let summary = read_snapshot(source, &name, ChecksumPolicy::Required, |item| {
-        match item {
-            SnapshotItem::User(user) => auth.import_user(user),
-            SnapshotItem::Role(role) => auth.import_role(role),
-            _ => {}
-        }
-        Ok(())
-    })?;
-    auth.import_state(summary.tables.auth_enabled, summary.tables.auth_revision);
+    for role in tables.roles {
+        auth.import_role(role);
+    }
+    for user in tables.users {
+        auth.import_user(user);
+    }
+    auth.import_state(tables.auth_enabled, tables.auth_revision);
     auth.finish_restore();
 
-    let mut state = SiteState::decode(&summary.tables.native_rows);
+    let mut state = SiteState::decode(&tables.native_rows);
     state.auth = auth;
     Ok(state)
 }

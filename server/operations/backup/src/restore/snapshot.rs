@@ -36,14 +36,13 @@ use rustix::fs::{FlockOperation, flock};
 use super::initial_cluster::InitialMembers;
 use super::live_leases::KnownLeases;
 use super::options::RestoreOptions;
+use super::record_queue::{RecordQueue, write_records};
 use super::site_state::{event_writes, restore_site};
 use crate::format::{LeaseTerms, full_lease};
 use crate::offline::{
     OfflineError, canonical_record, initial_metadata, open, reject_database_copy, rejected,
 };
 
-/// Bytes of records per transaction.
-const BATCH_BYTES: usize = 16 << 20;
 /// First log index of a new cluster.
 const FIRST_INDEX: Index = Index(1);
 const FIRST_TERM: Term = Term(1);
@@ -245,9 +244,6 @@ fn remove(path: &Path) {
 
 /// Restore in progress.
 struct RestoreJob {
-    state: StateStore,
-    batch: Vec<Record>,
-    batch_bytes: usize,
     arena: BytesMut,
     metadata_writes: Vec<MetadataWrite>,
     auth: AuthStore,
@@ -263,11 +259,8 @@ struct RestoreJob {
 }
 
 impl RestoreJob {
-    fn new(state: StateStore) -> Self {
+    fn new() -> Self {
         Self {
-            state,
-            batch: Vec::new(),
-            batch_bytes: 0,
             arena: BytesMut::new(),
             metadata_writes: Vec::new(),
             auth: AuthStore::default(),
@@ -288,7 +281,7 @@ impl RestoreJob {
         let source = open(&options.file)?;
         let mut dir = DataDir::open(&options.data_dir)?;
         let (state, _) = StateStore::open(dir.state_disk(), StateStoreOptions::default())?;
-        let mut job = Self::new(state);
+        let mut job = Self::new();
         let name = options.file.display().to_string();
         let checksum = if options.skip_hash_check {
             ChecksumPolicy::Ignored
@@ -296,10 +289,14 @@ impl RestoreJob {
             reject_database_copy(&options.file)?;
             ChecksumPolicy::Required
         };
-        let mut summary = read_snapshot(source, &name, checksum, |item| job.add_item(item))?;
-        while let Some(changes) = later().map_err(OfflineError::Changes)? {
-            job.add_changes(changes, &mut summary)?;
-        }
+        let summary = write_records(&state, |queue| {
+            let add = |item| job.add_item(item, queue);
+            let mut summary = read_snapshot(source, &name, checksum, add)?;
+            while let Some(changes) = later().map_err(OfflineError::Changes)? {
+                job.add_changes(changes, &mut summary, queue)?;
+            }
+            Ok(summary)
+        })?;
 
         let mut notes = notes(&summary);
         let SnapshotTables {
@@ -335,11 +332,13 @@ impl RestoreJob {
             writes.extend(event_writes(detail, &job.auth)?);
         }
 
-        job.finish(FlushMetadata {
+        let metadata = FlushMetadata {
             applied: FIRST_INDEX,
             term: FIRST_TERM,
             writes,
-        })?;
+        };
+        job.finish(&state, metadata)?;
+        drop(state);
 
         let restored = RestoredMember {
             cluster_id: members.cluster_id,
@@ -359,7 +358,11 @@ impl RestoreJob {
         Ok(restored)
     }
 
-    fn add_item(&mut self, item: SnapshotItem) -> Result<(), StorageError> {
+    fn add_item(
+        &mut self,
+        item: SnapshotItem,
+        queue: &mut RecordQueue<'_>,
+    ) -> Result<(), StorageError> {
         match item {
             SnapshotItem::Record {
                 revision,
@@ -368,7 +371,8 @@ impl RestoreJob {
                 stamp,
             } => {
                 let record = canonical_record(&mut self.arena, revision, tombstone, &kv, stamp);
-                self.push(record)
+                self.track(&record);
+                queue.push(record)
             }
             SnapshotItem::RevisionBump(main) => {
                 self.bumped_revision = self.bumped_revision.max(main);
@@ -413,6 +417,7 @@ impl RestoreJob {
         &mut self,
         changes: LaterChanges,
         summary: &mut SnapshotSummary,
+        queue: &mut RecordQueue<'_>,
     ) -> Result<(), OfflineError> {
         let leases = changes.leases.into_iter();
         self.leases.extend(leases.map(|lease| (lease.id, lease)));
@@ -434,7 +439,8 @@ impl RestoreJob {
 
             summary.revision = main;
             summary.records += 1;
-            self.push(record)?;
+            self.track(&record);
+            queue.push(record)?;
         }
 
         if let Some(live) = changes.live_leases {
@@ -444,7 +450,8 @@ impl RestoreJob {
         Ok(())
     }
 
-    fn push(&mut self, record: Record) -> Result<(), StorageError> {
+    /// Follows the gaps in the revisions, and the leases of the keys.
+    fn track(&mut self, record: &Record) {
         let revision = record.revision;
         if revision.main > self.last_record_revision + 1 {
             self.gap_to = revision.main - 1;
@@ -454,24 +461,11 @@ impl RestoreJob {
             Some(meta) if meta.lease != 0 && !record.tombstone => {
                 self.leased_keys.insert(meta.key.to_vec(), meta.lease);
             }
-            Some(meta) => drop(self.leased_keys.remove(meta.key)),
-            None => {}
+            Some(meta) if !self.leased_keys.is_empty() => drop(self.leased_keys.remove(meta.key)),
+            _ => {}
         }
 
         self.last_record_revision = revision.main;
-        self.batch_bytes += record.kv.len();
-        self.batch.push(record);
-        if self.batch_bytes < BATCH_BYTES {
-            return Ok(());
-        }
-
-        self.flush(&FlushMetadata::default())
-    }
-
-    fn flush(&mut self, metadata: &FlushMetadata) -> Result<(), StorageError> {
-        self.batch_bytes = 0;
-        self.state.flush(self.batch.drain(..), metadata)?;
-        Ok(())
     }
 
     /// Sets the compact revisions, and bumps the revision if requested. Returns the first revision of the cluster.
@@ -516,8 +510,12 @@ impl RestoreJob {
         Ok(revision)
     }
 
-    /// Writes the last batch with this metadata, which makes the state the base of the log.
-    fn finish(mut self, mut metadata: FlushMetadata) -> Result<StateStore, StorageError> {
+    /// Writes the tables with this metadata, which makes the state the base of the log.
+    fn finish(
+        mut self,
+        state: &StateStore,
+        mut metadata: FlushMetadata,
+    ) -> Result<(), StorageError> {
         let leases = self
             .leases
             .values()
@@ -525,8 +523,8 @@ impl RestoreJob {
         metadata.writes.extend(leases);
         metadata.writes.append(&mut self.metadata_writes);
         metadata.writes.extend(self.auth.to_metadata_writes());
-        self.state.flush_base(self.batch.drain(..), &metadata)?;
-        Ok(self.state)
+        state.flush_base(std::iter::empty(), &metadata)?;
+        Ok(())
     }
 }
 
@@ -537,10 +535,16 @@ pub(crate) fn import_database(
     mut metadata: FlushMetadata,
 ) -> Result<StateStore, OfflineError> {
     let (state, _) = StateStore::open(dir.state_disk(), StateStoreOptions::default())?;
-    let mut job = RestoreJob::new(state);
+    let mut job = RestoreJob::new();
     let name = file.display().to_string();
-    let summary = read_snapshot(open(file)?, &name, ChecksumPolicy::Ignored, |item| {
-        job.add_item(item)
+    let summary = write_records(&state, |queue| {
+        let add = |item| job.add_item(item, queue);
+        Ok(read_snapshot(
+            open(file)?,
+            &name,
+            ChecksumPolicy::Ignored,
+            add,
+        )?)
     })?;
 
     job.auth
@@ -556,7 +560,8 @@ pub(crate) fn import_database(
         alarms.apply(&request, &mut metadata.writes);
     }
 
-    Ok(job.finish(metadata)?)
+    job.finish(&state, metadata)?;
+    Ok(state)
 }
 
 /// Returns notes about data that is not restored.

@@ -62,11 +62,21 @@ pub fn restore_snapshot_file(mut options: RestoreOptions) -> Result<RestoredMemb
 }
 
 impl SnapshotSource<'_> {
-    /// Reads all of the file, and returns the access that its restore gives. Changes no file.
+    /// Returns the access that a restore of the file gives. Changes no file. Only the restore or [`Self::contents`]
+    /// verifies all of it.
     ///
     /// # Errors
-    /// Fails if the file is not a complete snapshot, or if the key does not open it.
+    /// Fails if the file is not a snapshot, or if the key does not open it.
     pub fn access(&self, options: AccessOptions<'_>) -> Result<RestoredAccess, RestoreError> {
+        let data_dir = options.data_dir;
+        self.read_access(options).or_else(|error| {
+            // Corruption explains any other error.
+            self.contents(data_dir)?;
+            Err(error)
+        })
+    }
+
+    fn read_access(&self, options: AccessOptions<'_>) -> Result<RestoredAccess, RestoreError> {
         let chosen = self.read_decrypted(options.data_dir, read_site_state)?;
         let mut sources = AccessSources {
             cluster_key: cluster_key(&chosen, self.recovery_key, self.pki_dir)?,
