@@ -13,7 +13,7 @@ use crate::handle::MaintenanceHandle;
 use crate::state::store::history::StoreHistory;
 
 /// Maximum number of records per page.
-const PAGE_RECORDS: usize = 4096;
+const PAGE_RECORDS: usize = 512;
 
 /// Hash of the store at a revision, with the parameters needed to reproduce it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,8 +52,7 @@ impl MaintenanceHandle<'_> {
     /// # Errors
     /// Returns `Compacted` if the revision is compacted, and an error if the member stops.
     pub async fn live_hash(self, revision: i64) -> Result<StoreHash, Error> {
-        let mut hasher = KvHasher::new(revision, revision);
-        self.hash_records(&mut hasher, revision, true).await?;
+        let hash = self.hash_records(revision, revision, true).await?;
 
         let store = self.handle.shared.store.read();
         if store.compacted() > revision {
@@ -63,7 +62,7 @@ impl MaintenanceHandle<'_> {
             revision,
             compact_revision: revision,
             has_keys: store.has_keys_at(revision),
-            hash: hasher.finish(),
+            hash,
         })
     }
 
@@ -91,14 +90,13 @@ impl MaintenanceHandle<'_> {
                 return Err(Error::Compacted);
             }
 
-            let mut hasher = KvHasher::new(compact, at);
-            self.hash_records(&mut hasher, at, has_keys).await?;
+            let hash = self.hash_records(compact, at, has_keys).await?;
 
             // If a compaction ran in the meantime, it may have removed unread records: retry with the new compact
             // revision.
             if self.handle.shared.store.read().compacted() == compact {
                 return Ok(HashKvResult {
-                    hash: hasher.finish(),
+                    hash,
                     compact_revision: compact,
                     hash_revision: at,
                     revision: current,
@@ -107,30 +105,28 @@ impl MaintenanceHandle<'_> {
         }
     }
 
-    async fn hash_records(
-        self,
-        hasher: &mut KvHasher,
-        at: i64,
-        has_keys: bool,
-    ) -> Result<(), Error> {
+    /// Returns the hash at revision `at` of a store that was compacted at `compact`.
+    async fn hash_records(self, compact: i64, at: i64, has_keys: bool) -> Result<u32, Error> {
+        let mut hasher = KvHasher::new(compact, at);
         let mut from = 1;
         while from <= at {
             if self.handle.shared.is_stopping() {
                 return Err(Error::Stopped);
             }
 
-            let result = self.hash_page(hasher, from, at, has_keys);
+            let result = self.hash_page(&mut hasher, compact, from, at, has_keys);
             from = result.map_err(|e| self.handle.storage_failed(e))?;
             tokio::task::yield_now().await;
         }
 
-        Ok(())
+        Ok(hasher.finish())
     }
 
     /// Hashes one page. Returns the start of the next one.
     fn hash_page(
         self,
         hasher: &mut KvHasher,
+        compact: i64,
         from: i64,
         to: i64,
         has_keys: bool,
@@ -138,7 +134,11 @@ impl MaintenanceHandle<'_> {
         let page = StoreHistory(&self.handle.shared.store).page(from, to, PAGE_RECORDS)?;
         let store = self.handle.shared.store.read();
         for record in &page.records {
-            hasher.add(record, store.hash_includes(record, to, has_keys));
+            let is_later = record.revision.main > compact;
+            hasher.add(
+                record,
+                is_later || store.hash_includes(record, to, has_keys),
+            );
         }
         Ok(page.complete_to + 1)
     }
