@@ -18,10 +18,21 @@ const PURGE_DELAY_MS: std::ffi::c_long = 100;
 /// large responses free within the delay.
 const SMALL_LIMIT_BYTES: u64 = 256 << 20;
 
-/// Sets how soon the allocator returns freed pages.
+/// Makes the allocator return freed pages immediately, while a member starts.
+///
+/// What a start allocates last stays for the member's lifetime. On the pages that the recovery has just freed, each small
+/// allocation would keep a resident block of 64 or 512 KiB.
+pub(crate) fn configure_for_start() {
+    set_purge_delay(0);
+}
+
+/// Sets how soon the allocator returns freed pages while a member serves.
 pub(crate) fn configure(limit_bytes: u64) {
     let is_small = limit_bytes <= SMALL_LIMIT_BYTES;
-    let delay_ms = if is_small { 0 } else { PURGE_DELAY_MS };
+    set_purge_delay(if is_small { 0 } else { PURGE_DELAY_MS });
+}
+
+fn set_purge_delay(delay_ms: std::ffi::c_long) {
     mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, delay_ms);
 }
 

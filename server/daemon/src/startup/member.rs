@@ -20,8 +20,15 @@ pub(super) fn start(
     peers: Peers,
 ) -> Result<Member, ProcessExit> {
     let recovering = systemd::extend_start();
-    let member = replacement::start_member(options(settings, urls), peers)
+    let memory_limit_bytes = settings
+        .limits
+        .memory_limit_bytes
+        .unwrap_or_else(memory_limits::limit_bytes);
+
+    allocator::configure_for_start();
+    let member = replacement::start_member(options(settings, urls, memory_limit_bytes), peers)
         .map_err(|error| failure::not_started(&error, settings))?;
+    allocator::configure(memory_limit_bytes);
     drop(recovering);
     process::opened(&settings.data_dir);
 
@@ -33,16 +40,15 @@ pub(super) fn start(
     Ok(member)
 }
 
-fn options(settings: &HostSettings, urls: &AdvertisedUrls) -> MemberOptions {
+fn options(
+    settings: &HostSettings,
+    urls: &AdvertisedUrls,
+    memory_limit_bytes: u64,
+) -> MemberOptions {
     let advertised = match settings.advertise_client_urls.as_slice() {
         [] => urls.clients.clone(),
         urls => urls.to_vec(),
     };
-    let memory_limit_bytes = settings
-        .limits
-        .memory_limit_bytes
-        .unwrap_or_else(memory_limits::limit_bytes);
-    allocator::configure(memory_limit_bytes);
     let budgets = MemoryLimits::new(memory_limit_bytes, settings.io_threads);
     info!(
         memory_limit_bytes,

@@ -120,10 +120,13 @@ pub(super) fn remove_incoming(disk: &dyn Disk) -> Result<(), StorageError> {
 /// sized by the file when it is opened. A miss usually costs no more than a read from the kernel's page cache.
 ///
 /// Most of an old cluster's file is history, which only starts, scrubs and backups read, so the cache is a small part of it.
+/// A small store gets the minimum, which has room for the branches of its tree.
 fn builder(options: StateStoreOptions, file_bytes: u64) -> Builder {
     const CACHE_BYTES_MIN: usize = 1 << 20;
+    const SMALL_FILE_BYTES: u64 = 128 << 20;
 
-    let share = usize::try_from(file_bytes / 16).unwrap_or(usize::MAX);
+    let share = file_bytes.saturating_sub(SMALL_FILE_BYTES) / 16;
+    let share = usize::try_from(share).unwrap_or(usize::MAX);
     let mut builder = Builder::new();
     builder.set_cache_size(share.max(CACHE_BYTES_MIN).min(options.cache_bytes));
     builder
