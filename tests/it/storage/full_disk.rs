@@ -14,6 +14,7 @@ use kvorum_tests::requests::incompressible;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::skip::{NOT_PERMITTED, can_unshare_or_skip, program_or_skip, skip};
 use kvorum_tests::until::{until, until_async};
+use rustix::fs::IFlags;
 use rustix::process::Signal;
 use tonic::{Code, Status};
 
@@ -104,22 +105,60 @@ async fn write_until_rejected(rpc: &Rpc, mut number: usize) -> (usize, Status) {
 #[tokio::test]
 #[ignore = "slow tier"]
 async fn full_btrfs_serves_deletes_and_reads() {
-    let Some(mkfs) = program_or_skip("mkfs.btrfs") else {
+    let dir = TestDir::new("full-btrfs");
+    let files = dir.path().join("files");
+    fs::create_dir(&files).expect("a directory");
+
+    if let Some((member, disk)) = start_on_btrfs(Member::plain(&dir), &files) {
+        check_full_btrfs(&member, &disk).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow tier"]
+async fn copy_on_write_files_are_replaced_at_the_start() {
+    let dir = TestDir::new("old-btrfs");
+    let files = dir.path().join("files");
+    let mut member = Member::plain(&dir).in_dir(files.join("member")).started();
+    let written = member.rpc().await.call(put("old", "kept")).await;
+    written.expect("there is space");
+    member.stop();
+
+    let Some((member, disk)) = start_on_btrfs(member, &files) else {
         return;
     };
-    if !can_unshare_or_skip("loop devices", "-m") {
-        return;
+    member.wait_log(|line| line.contains("defragmented the state file"));
+    for name in ["state.redb", "log/sync-marker"] {
+        let file = File::open(disk.join("member").join(name)).expect("the file");
+        let flags = rustix::fs::ioctl_getflags(file).expect("its flags");
+        assert!(flags.contains(IFlags::NOCOW), "{name}");
     }
 
-    let dir = TestDir::new("full-btrfs");
-    let image = dir.path().join("image");
+    check_full_btrfs(&member, &disk).await;
+    let old = member.rpc().await.call(get("old")).await;
+    assert_eq!(old.expect("reads continue").kvs[0].value, "kept");
+}
+
+/// Starts a member on a Btrfs that has copies of `files`. Those are copy-on-write, like the files of release 0.5.0.
+fn start_on_btrfs(member: Member, files: &Path) -> Option<(Member, PathBuf)> {
+    let mkfs = program_or_skip("mkfs.btrfs")?;
+    if !can_unshare_or_skip("loop devices", "-m") {
+        return None;
+    }
+
+    let image = member.dir().path().join("image");
     let created = File::create(&image).and_then(|file| file.set_len(512 << 20));
     created.expect("an image");
-    let formatted = Command::new(mkfs).arg(&image).output().expect("it runs");
+    let mut format = Command::new(mkfs);
+    format.arg("--rootdir").arg(files).arg(&image);
+    let formatted = format.output().expect("it runs");
     assert!(formatted.status.success(), "{formatted:?}");
 
     let source = format!("-o loop '{}'", image.display());
-    let (member, disk) = start_on_mount(Member::plain(&dir), "-m", &source);
+    Some(start_on_mount(member, "-m", &source))
+}
+
+async fn check_full_btrfs(member: &Member, disk: &Path) {
     let rpc = member.rpc().await;
     for number in 0..=10 {
         let request = put(&format!("k/{number}"), "open");
@@ -128,7 +167,7 @@ async fn full_btrfs_serves_deletes_and_reads() {
 
     // Btrfs gives reserved space back with each sync.
     for round in 0..4 {
-        let filler = fill(&disk);
+        let filler = fill(disk);
         rustix::fs::syncfs(File::open(&filler).expect("the filler")).expect("it is synced");
         fs::rename(&filler, disk.join(format!("other-{round}"))).expect("it is renamed");
     }

@@ -1,5 +1,6 @@
 //! Online defragmentation. Rewrites the state file when most of it is free, as after a large compaction, or when the
-//! disk is full and some of the file is free.
+//! disk is full and some of the file is free. Also replaces a copy-on-write file, which a full disk would not let a
+//! start write to.
 
 use std::time::{Duration, Instant};
 
@@ -144,7 +145,8 @@ impl DefragScheduler {
             // The copy must not cause puts to be rejected.
             (GAIN_BYTES_MIN.max(file / 2), space.fits_file(needed))
         };
-        if !fits || gain < self.false_gain.at(needed) + gain_min {
+        let is_worthwhile = gain >= self.false_gain.at(needed) + gain_min;
+        if !fits || !(is_worthwhile || shared.store.file().is_copy_on_write()) {
             return;
         }
 

@@ -98,8 +98,13 @@ impl Disk for RealDisk {
     }
 
     fn open_log(&self, name: &str) -> io::Result<(Arc<dyn DiskFile>, SyncMethod)> {
+        let buffered = self.open_with(name, OFlags::empty())?;
+
         if self.direct {
-            if let Ok(file) = self.open_direct(name) {
+            // With both flags, Btrfs writes twice as much metadata for each append.
+            if !is_btrfs(&buffered)
+                && let Ok(file) = self.open_direct(name)
+            {
                 return Ok((Arc::new(RealFile(file)), SyncMethod::DirectDsync));
             }
             if let Ok(file) = self.open_with(name, DSYNC) {
@@ -107,8 +112,7 @@ impl Disk for RealDisk {
             }
         }
 
-        let file = self.open_with(name, OFlags::empty())?;
-        Ok((Arc::new(RealFile(file)), SyncMethod::Fdatasync))
+        Ok((Arc::new(RealFile(buffered)), SyncMethod::Fdatasync))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {

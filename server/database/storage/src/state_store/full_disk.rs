@@ -69,6 +69,10 @@ impl DiskFile for DeferringFile {
         self.file.differs_from(path)
     }
 
+    fn is_copy_on_write(&self) -> bool {
+        self.file.is_copy_on_write()
+    }
+
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()> {
         let deferred = self.deferred.read().unwrap_or_else(PoisonError::into_inner);
         self.file.read_at(offset, buf)?;

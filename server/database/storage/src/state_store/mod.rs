@@ -326,6 +326,12 @@ impl StateStore {
         self.opened().file.differs_from(&self.path)
     }
 
+    /// Returns `true` if a full disk rejects writes even to the file's own blocks. A defragmentation ends that.
+    #[must_use]
+    pub fn is_copy_on_write(&self) -> bool {
+        self.opened().file.is_copy_on_write()
+    }
+
     /// Returns the bytes by which compression has shortened the records that the store has now.
     #[must_use]
     pub fn saved_bytes(&self) -> u64 {
