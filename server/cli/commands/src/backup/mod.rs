@@ -24,7 +24,7 @@ use crate::output::progress::Progress;
 use crate::output::report::{JsonFlag, table};
 
 /// Interval between requests for the progress of an operation.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum wait for a member to take over the backups, which takes about a second after a start or an election.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -7,7 +7,7 @@ use kvorum_admin_api::BackupReport;
 use kvorum_admin_api::backups::{BackupInventory, BackupState};
 use kvorum_member::MemberHandle;
 use kvorum_member::settings::SettingsView;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::archive::member_keys;
 use super::config::HostConfig;
@@ -48,6 +48,8 @@ pub(super) struct Shared {
     /// The site's folder if this member can read it, and its contents, while this member reports on them.
     pub(super) files: watch::Sender<Option<(Option<BackupTarget>, BackupInventory)>>,
     pub(super) snapshot: watch::Sender<SnapshotState>,
+    /// Starts the next tick early, when a snapshot is requested or its upload has ended.
+    pub(super) wake: Notify,
 }
 
 /// Backup service of one member. Cheap to clone. It is idle until [`start`](Self::start) is called.
@@ -123,6 +125,7 @@ impl BackupService {
         let is_active = self.state().is_some_and(|state| !state.report.is_paused);
         if is_active {
             self.0.snapshot.send_replace(SnapshotState::Requested);
+            self.0.wake.notify_one();
         }
         is_active
     }

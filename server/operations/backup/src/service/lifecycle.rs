@@ -193,10 +193,12 @@ async fn tick_until_stopped(task: Option<&mut BackupTask>, stopping: &mut mpsc::
         handle.maintenance().keep_changes(0);
     }
 
+    let service = task.service.clone();
     let ticking = async {
         loop {
             tokio::select! {
                 _ = ticks.tick() => task.tick().await,
+                () = service.0.wake.notified() => task.tick().await,
                 _ = stopping.recv() => return,
             }
         }

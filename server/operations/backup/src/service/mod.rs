@@ -479,7 +479,13 @@ impl BackupTask {
             let oldest = timeline.writer.oldest_revision();
             let (handle, archive) = (self.handle.clone(), self.archive.clone());
             let job = saved_snapshot::save(handle, archive, folder, temp_dir, oldest);
-            self.snapshot.job = Some(tokio::spawn(job));
+
+            let service = self.service.clone();
+            self.snapshot.job = Some(tokio::spawn(async move {
+                let uploaded = job.await;
+                service.0.wake.notify_one();
+                uploaded
+            }));
         }
     }
 }
