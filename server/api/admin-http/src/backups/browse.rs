@@ -32,9 +32,11 @@ use crate::state::ConsoleState;
 
 /// Number of folders and keys per page.
 const PAGE_ENTRIES: usize = 100;
-/// Number of files that are requested concurrently, as most change logs are tiny.
-const FILES_IN_FLIGHT: usize = 4;
-/// Memory for the first parts of those files, the cache of a view's index, and a large record, in bytes.
+/// Number of files that are opened concurrently. Most change logs are tiny, and each costs a round trip to S3.
+const FILES_IN_FLIGHT: usize = 16;
+/// Number of those files whose second, larger part is read concurrently.
+const PARTS_IN_FLIGHT: usize = 3;
+/// Memory for those parts, the cache of a view's index, and a large record, in bytes.
 const OPENING_BYTES: usize = 12 << 20;
 
 /// Part of a file, or `None` at its end.
@@ -144,10 +146,15 @@ async fn download(
     memory: Option<RequestMemory>,
 ) -> Result<(), AdminError> {
     // Spawned, so that their timeouts do not expire while a large file is being sent.
-    let opener = source.clone();
+    let (opener, reader) = (source.clone(), source.clone());
     let mut opened = stream::iter(files)
         .map(move |file| run_to_completion(opener.clone().open(file)))
-        .buffered(FILES_IN_FLIGHT);
+        .buffered(FILES_IN_FLIGHT)
+        .map(move |open| {
+            let reader = reader.clone();
+            run_to_completion(async move { reader.read_ahead(open?).await })
+        })
+        .buffered(PARTS_IN_FLIGHT);
 
     while let Some(file) = opened.next().await {
         let mut parts = pin!(source.clone().parts(file?));

@@ -27,10 +27,10 @@ pub(super) struct BackupSource {
     own_timeline: Option<String>,
 }
 
-/// First part of a file.
+/// Start of a file.
 pub(super) struct OpenFile {
     file: BackupFile,
-    first: Bytes,
+    start: Bytes,
     /// Size of the whole file.
     pub(super) bytes: u64,
 }
@@ -206,8 +206,18 @@ impl BackupSource {
 
     /// Reads the first part of a file.
     pub(super) async fn open(self, file: BackupFile) -> Result<OpenFile, AdminError> {
-        let (first, bytes) = self.read(file, 0).await?;
-        Ok(OpenFile { file, first, bytes })
+        let (start, bytes) = self.read(file, 0).await?;
+        Ok(OpenFile { file, start, bytes })
+    }
+
+    /// Reads the next part of an open file, if it has one.
+    pub(super) async fn read_ahead(self, mut open: OpenFile) -> Result<OpenFile, AdminError> {
+        let offset = open.start.len() as u64;
+        if offset < open.bytes {
+            let (part, _) = self.read(open.file, offset).await?;
+            open.start = [open.start, part].concat().into();
+        }
+        Ok(open)
     }
 
     /// Returns all parts of a file.
@@ -215,8 +225,8 @@ impl BackupSource {
         self,
         open: OpenFile,
     ) -> impl Stream<Item = Result<Bytes, AdminError>> + Send {
-        let OpenFile { file, first, bytes } = open;
-        let rest = stream::try_unfold(first.len() as u64, move |offset| {
+        let OpenFile { file, start, bytes } = open;
+        let rest = stream::try_unfold(start.len() as u64, move |offset| {
             let source = self.clone();
             async move {
                 if offset >= bytes {
@@ -227,7 +237,7 @@ impl BackupSource {
                 Ok(Some((part, next)))
             }
         });
-        stream::iter([Ok(first)]).chain(rest)
+        stream::iter([Ok(start)]).chain(rest)
     }
 
     async fn read(&self, file: BackupFile, offset: u64) -> Result<(Bytes, u64), AdminError> {

@@ -19,6 +19,8 @@ use super::query::{Query, queries};
 
 /// Size of the parts in which files are read.
 const PART_BYTES: u64 = 1 << 20;
+/// Size of the first part. It is small, so that a reader can open many files concurrently.
+const FIRST_PART_BYTES: u64 = 64 << 10;
 /// Timeout for one step of the connection test.
 const TEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for listing the target or reading a part of a file.
@@ -254,7 +256,12 @@ async fn read(
     offset: u64,
 ) -> Result<FilePart, BackupRequestError> {
     let file = BackupFile::parse(name).ok_or(BackupRequestError::Invalid("file name"))?;
-    let range = offset..offset.saturating_add(PART_BYTES);
+    let bytes = if offset == 0 {
+        FIRST_PART_BYTES
+    } else {
+        PART_BYTES
+    };
+    let range = offset..offset.saturating_add(bytes);
 
     let (content, file_bytes) = folder.get_part(file, range).await?;
     Ok(FilePart {
