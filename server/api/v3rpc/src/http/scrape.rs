@@ -64,7 +64,8 @@ fn body(handle: &MemberHandle, gzip: bool) -> io::Result<Bytes> {
     if !gzip {
         return Ok(text.into());
     }
-    let mut encoder = GzEncoder::new(Vec::with_capacity(16 * 1024), Compression::fast());
+    // Level 1 has fixed codes, which suit text badly.
+    let mut encoder = GzEncoder::new(Vec::with_capacity(16 * 1024), Compression::new(2));
     encoder.write_all(text.as_bytes())?;
     Ok(encoder.finish()?.into())
 }
