@@ -132,6 +132,31 @@ fn dead_channel_is_a_warning_until_it_is_changed() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
+fn corrected_channel_does_not_wait_for_a_hung_attempt() {
+    let mut cluster = Cluster::start_with("hung-channel", 2, &FLAGS);
+
+    // SMTP allows a server five minutes for its greeting.
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    silent.set_nonblocking(true).expect("a valid socket");
+    let port = silent.local_addr().expect("an address").port();
+    let email = format!(
+        "add ops --email ops@example.com --from kvorum@example.com --smtp-host 127.0.0.1 --smtp-port {port} --smtp-security none"
+    );
+    until(|| notify(&cluster, 0, &Vec::from_iter(email.split(' '))));
+
+    cluster.kill(1);
+    let hung = until(|| silent.accept());
+    cluster.spawn(1);
+
+    let (url, bodies) = receiver();
+    until(|| notify(&cluster, 0, &["add", "ops", "--webhook", &url, "--replace"]));
+    let firing = bodies.recv_timeout(WAIT_TIMEOUT).expect("a notification");
+    assert_eq!(firing["checks"][0]["event"], "firing", "{firing}");
+    drop(hung);
+}
+
+#[test]
 fn heartbeat_reports_health_and_hides_its_url() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     listener.set_nonblocking(true).expect("a valid socket");

@@ -1,5 +1,6 @@
 //! Background task that tells the notifier what this member sees, and carries out its decisions.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -53,6 +54,8 @@ struct Service {
     /// Time of the last attempt to save the record, if it failed.
     save_failed_at: Option<Instant>,
     deliveries: JoinSet<(Attempt, Outcome, u32)>,
+    /// For each channel, a sender that ends its attempts when it is dropped.
+    interrupts: BTreeMap<String, watch::Sender<()>>,
     outage_search: OutageSearch,
 }
 
@@ -84,6 +87,7 @@ pub async fn run(admin: Admin, data_dir: PathBuf) {
         version: 0,
         save_failed_at: None,
         deliveries: JoinSet::new(),
+        interrupts: BTreeMap::new(),
         outage_search: OutageSearch::default(),
     };
     service.load_channels();
@@ -121,6 +125,7 @@ impl Service {
         let old = std::mem::replace(&mut self.channels, channels);
         for channel in old.list() {
             if old.target(&channel.name) != self.channels.target(&channel.name) {
+                self.interrupts.remove(&channel.name);
                 self.admin
                     .process
                     .notifications
@@ -341,6 +346,8 @@ impl Service {
             role == Role::Leader && channels.all(|channel| channel.name != attempt.channel);
         let origin = context::origin(&self.admin);
         let checksum = self.channels.checksum(&attempt.channel);
+        let interrupt = self.interrupts.entry(attempt.channel.clone()).or_default();
+        let mut interrupt = interrupt.subscribe();
 
         self.deliveries.spawn(async move {
             let outcome = match target {
@@ -348,8 +355,13 @@ impl Service {
                 Err(error) => Outcome::Unavailable(error.to_string()),
                 Ok(target) => {
                     let (notification, recipients) = (&attempt.notification, &attempt.recipients);
-                    let result = deliver(&target, &origin, notification, recipients).await;
-                    result.map_or_else(Outcome::from, |()| Outcome::Delivered)
+                    tokio::select! {
+                        biased;
+                        result = deliver(&target, &origin, notification, recipients) => {
+                            result.map_or_else(Outcome::from, |()| Outcome::Delivered)
+                        }
+                        _ = interrupt.changed() => Outcome::Unavailable("the channel was changed".to_owned()),
+                    }
                 }
             };
             (attempt, outcome, checksum)

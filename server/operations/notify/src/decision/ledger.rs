@@ -4,6 +4,8 @@ use kvorum_admin_api::health::CheckSeverity;
 use kvorum_admin_api::notifications::{AlertChange, AlertEvent, Notification};
 use serde::{Deserialize, Serialize};
 
+use super::entry::{DROPPED, Entry};
+
 /// Takes the place of a check's name in the notification of an outage that has ended.
 pub(super) const OUTAGE: &str = "outage";
 pub(super) const ENTRIES_MAX: usize = 50;
@@ -38,16 +40,13 @@ impl Alert {
     pub(super) const fn is_active(&self) -> bool {
         self.resolved_unix_ms.is_none()
     }
-}
 
-/// A notification with the data that orders it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
-    /// Logical clock: higher than that of every change that the entry's creator knew.
-    pub(super) generation: u64,
-    /// True if it was created without a quorum.
-    pub(super) is_without_quorum: bool,
-    pub(super) notification: Notification,
+    fn headline(&self) -> String {
+        match self.subject.as_str() {
+            "" => self.title.clone(),
+            subject => format!("{} ({subject})", self.title),
+        }
+    }
 }
 
 /// Reported alerts and recent notifications. It changes only by merging entries, which is idempotent, so any member can
@@ -129,8 +128,13 @@ impl Ledger {
     fn insert(&mut self, mut entry: Entry) {
         let mut is_news = false;
         for change in &entry.notification.changes {
-            // An outage has already ended, so it leaves no alert to resolve.
-            is_news |= change.check == OUTAGE || self.apply(change, &entry);
+            is_news |= match change.check.as_str() {
+                // An outage has already ended, so it leaves no alert to resolve.
+                OUTAGE => true,
+                // Only `trim` creates these, so a later one has replaced it.
+                DROPPED => false,
+                _ => self.apply(change, &entry),
+            };
         }
 
         // A test, or another member has reported the same. Keep what was sent as history, and send no more.
@@ -202,33 +206,29 @@ impl Ledger {
             || (self.entries.len() > 1 && self.encode().len() > ENCODED_BYTES_MAX)
         {
             let older = &self.entries[..self.entries.len().saturating_sub(RECENT_ENTRIES)];
-            let finished = older.iter().position(|entry| !entry.is_queued());
-            self.entries.remove(finished.unwrap_or(0));
-        }
-    }
-}
-
-impl Entry {
-    /// Returns `true` if it was created without a quorum.
-    #[must_use]
-    pub const fn is_without_quorum(&self) -> bool {
-        self.is_without_quorum
-    }
-
-    fn is_queued(&self) -> bool {
-        let mut deliveries = self.notification.deliveries.iter();
-        deliveries.any(|delivery| delivery.state.is_queued())
-    }
-
-    /// Takes the delivery results of another copy of this entry, where they are more advanced.
-    pub(super) fn merge_results(&mut self, other: &Self) {
-        for ours in &mut self.notification.deliveries {
-            let mut theirs = other.notification.deliveries.iter();
-            if let Some(theirs) = theirs.find(|theirs| theirs.channel == ours.channel)
-                && (theirs.state, theirs.unix_ms) > (ours.state, ours.unix_ms)
-            {
-                *ours = theirs.clone();
+            match older.iter().position(|entry| !entry.is_queued()) {
+                Some(finished) => drop(self.entries.remove(finished)),
+                None => self.drop_oldest(),
             }
         }
+    }
+
+    /// Removes the oldest notification. If a channel still lacks it, a notice in its place reports that.
+    fn drop_oldest(&mut self) {
+        let has_notice = self.entries[0].dropped > 0 && self.entries[0].is_queued();
+        let oldest = self.entries.remove(usize::from(has_notice));
+        if !oldest.is_queued() {
+            return;
+        }
+
+        // Later changes of the other alerts have notifications of their own.
+        let alerts = self.alerts.iter();
+        let failing =
+            alerts.filter(|alert| alert.is_active() && alert.generation <= oldest.generation);
+        let failing = Vec::from_iter(failing.map(Alert::headline));
+
+        let earlier = has_notice.then(|| self.entries.remove(0));
+        self.entries
+            .insert(0, oldest.into_notice(earlier, &failing));
     }
 }

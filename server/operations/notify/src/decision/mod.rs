@@ -4,6 +4,7 @@
 //! notifications and delivery results that are not in the ledger yet. Normally these are saved within milliseconds.
 //! Without a quorum or disk space they stay unsaved, delivery continues, and they are merged into the ledger later.
 
+mod entry;
 mod holds;
 mod ledger;
 mod observation;
@@ -19,9 +20,10 @@ use std::time::Duration;
 use kvorum_admin_api::notifications::{AlertChange, Delivery, DeliveryState, Notification};
 use kvorum_types::Timestamp;
 
+pub use entry::Entry;
 use holds::Holds;
 use ledger::ENTRIES_MAX;
-pub use ledger::{Entry, Ledger};
+pub use ledger::Ledger;
 pub(crate) use observation::shorten;
 pub use observation::{Observation, Role};
 pub use outages::EndedOutage;
@@ -72,22 +74,73 @@ pub enum Outcome {
     Rejected(String),
 }
 
-/// Delivery state of one channel on this member.
+impl Attempt {
+    fn queue(&self) -> QueueKey {
+        QueueKey::new(&self.channel, &self.recipients)
+    }
+}
+
+/// A channel has two queues, so that one full mailbox holds up nothing for the other recipients.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct QueueKey {
+    channel: String,
+    /// True for the notifications that only some recipients lack.
+    is_deferred: bool,
+}
+
+impl QueueKey {
+    fn new(channel: &str, recipients: &[String]) -> Self {
+        Self {
+            channel: channel.to_owned(),
+            is_deferred: !recipients.is_empty(),
+        }
+    }
+}
+
+/// State of one queue on this member.
 #[derive(Debug, Default)]
 struct Queue {
     /// ID of the notification that is being sent.
     in_flight: Option<String>,
     failures: u32,
     retry_at_ms: u64,
-    /// ID of a notification that some recipients have, and the recipients that are left.
-    deferred: Option<(String, Vec<String>)>,
+    /// ID of the notification whose attempt failed last.
+    failed: Option<String>,
+}
+
+impl Queue {
+    /// Returns the one of its `entries`, which are oldest first, to send now.
+    fn next<'a>(&self, key: &QueueKey, entries: &[&'a Entry], now_ms: u64) -> Option<&'a Entry> {
+        if self.in_flight.is_some() || now_ms < self.retry_at_ms {
+            return None;
+        }
+
+        // Deferred notifications may wait for different mailboxes, so they take turns.
+        let has_failed = |entry: &&Entry| Some(&entry.notification.id) == self.failed.as_ref();
+        let failed = entries
+            .iter()
+            .position(has_failed)
+            .filter(|_| key.is_deferred);
+        let following = failed.and_then(|index| entries.get(index + 1));
+        following.or(entries.first()).copied()
+    }
+
+    /// Delays the next attempt after a failure, by at least `pause`.
+    fn back_off(&mut self, pause: Duration, now_ms: u64) {
+        let backoff_ms = (BACKOFF_MS_MIN << self.failures.min(8)).min(BACKOFF_MS_MAX);
+        let demanded_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
+        self.retry_at_ms = now_ms + demanded_ms.clamp(backoff_ms, RETRY_AFTER_MS_MAX);
+        self.failures = self.failures.saturating_add(1);
+    }
 }
 
 impl Outcome {
     /// Returns the result for the whole notification, if the attempt was only for the `rest` of its recipients.
     fn with_earlier_recipients(self, rest: &[String]) -> Self {
         let (error, deferred) = match self {
-            Self::Unavailable(error) if !rest.is_empty() => (error, rest.to_vec()),
+            Self::Unavailable(error) | Self::Throttled(error, _) if !rest.is_empty() => {
+                (error, rest.to_vec())
+            }
             Self::Rejected(error) if !rest.is_empty() => (error, Vec::new()),
             other => return other,
         };
@@ -103,7 +156,7 @@ pub struct Notifier {
     saved: Ledger,
     unsaved: Vec<Entry>,
     holds: Holds,
-    queues: BTreeMap<String, Queue>,
+    queues: BTreeMap<QueueKey, Queue>,
 }
 
 impl Notifier {
@@ -148,19 +201,16 @@ impl Notifier {
             }
         }
 
-        self.add_unsaved(Entry {
-            generation: 0,
-            is_without_quorum: false,
-            notification,
-        });
+        self.add_unsaved(Entry::new(notification, 0, false));
     }
 
     /// Resets the backoff of a channel that was changed, or is known to work.
     pub fn retry_now(&mut self, channel: &str) {
-        if let Some(queue) = self.queues.get_mut(channel) {
-            queue.failures = 0;
-            queue.retry_at_ms = 0;
-            queue.deferred = None;
+        for (key, queue) in &mut self.queues {
+            if key.channel == channel {
+                queue.failures = 0;
+                queue.retry_at_ms = 0;
+            }
         }
     }
 
@@ -233,17 +283,19 @@ impl Notifier {
             error: String::new(),
             settings_checksum: None,
         };
-        self.add_unsaved(Entry {
+        let notification = Notification {
+            id: id.clone(),
+            unix_ms: seen.time.unsigned_ms(),
+            member: seen.member.to_owned(),
+            changes,
+            deliveries: seen.channels.iter().map(pending).collect(),
+        };
+
+        self.add_unsaved(Entry::new(
+            notification,
             generation,
-            is_without_quorum: !seen.role.has_quorum(),
-            notification: Notification {
-                id: id.clone(),
-                unix_ms: seen.time.unsigned_ms(),
-                member: seen.member.to_owned(),
-                changes,
-                deliveries: seen.channels.iter().map(pending).collect(),
-            },
-        });
+            !seen.role.has_quorum(),
+        ));
         id
     }
 
@@ -253,7 +305,7 @@ impl Notifier {
         self.unsaved.retain(|entry| entry.notification.id != id);
     }
 
-    /// Returns the attempts to start now: for each idle channel, its oldest queued notification.
+    /// Returns the attempts to start now: the next notification of each idle queue.
     pub fn attempts(&mut self, role: Role, now_ms: u64) -> Vec<Attempt> {
         // Entries in the ledger belong to the leader, which may still exist on the other side of a partition.
         let may_send = |entry: &&Entry| match role {
@@ -265,43 +317,35 @@ impl Notifier {
             }
         };
 
-        let mut attempts: Vec<Attempt> = Vec::new();
-        for entry in self.view().entries.iter().filter(may_send) {
+        let view = self.view();
+        let mut queued: BTreeMap<QueueKey, Vec<&Entry>> = BTreeMap::new();
+        for entry in view.entries.iter().filter(may_send) {
             for Delivery { channel, state, .. } in &entry.notification.deliveries {
-                let is_waiting = self
-                    .queues
-                    .get(channel)
-                    .is_some_and(|queue| queue.in_flight.is_some() || now_ms < queue.retry_at_ms);
-                let is_taken = attempts.iter().any(|attempt| attempt.channel == *channel);
-                if state.is_queued() && !is_waiting && !is_taken {
-                    attempts.push(Attempt {
-                        channel: channel.clone(),
-                        notification: entry.notification.clone(),
-                        recipients: Vec::new(),
-                    });
+                if state.is_queued() {
+                    let key = QueueKey::new(channel, entry.recipients(channel));
+                    queued.entry(key).or_default().push(entry);
                 }
             }
         }
 
-        for attempt in &mut attempts {
-            let queue = self.queues.entry(attempt.channel.clone()).or_default();
-            if let Some((id, recipients)) = &queue.deferred
-                && *id == attempt.notification.id
-            {
-                attempt.recipients.clone_from(recipients);
-            }
+        let idle = Queue::default();
+        let attempt = |(key, entries): (QueueKey, Vec<&Entry>)| {
+            let queue = self.queues.get(&key).unwrap_or(&idle);
+            let entry = queue.next(&key, &entries, now_ms)?;
+            Some(Attempt {
+                recipients: entry.recipients(&key.channel).to_vec(),
+                notification: entry.notification.clone(),
+                channel: key.channel,
+            })
+        };
+        let attempts = Vec::from_iter(queued.into_iter().filter_map(attempt));
+        drop(view);
+
+        for attempt in &attempts {
+            let queue = self.queues.entry(attempt.queue()).or_default();
             queue.in_flight = Some(attempt.notification.id.clone());
         }
         attempts
-    }
-
-    /// Returns `true` if another notification waits for the channel of an attempt.
-    fn is_followed(&self, attempt: &Attempt) -> bool {
-        let view = self.view();
-        let others = (view.notifications()).filter(|other| other.id != attempt.notification.id);
-        others
-            .flat_map(|other| &other.deliveries)
-            .any(|delivery| delivery.channel == attempt.channel && delivery.state.is_queued())
     }
 
     /// Records the result of an attempt, which used the channel with this [checksum](crate::Channels::checksum). Returns
@@ -313,14 +357,11 @@ impl Notifier {
         now_ms: u64,
         time: Timestamp,
     ) -> bool {
-        let mut recipients = attempt.recipients.clone();
+        let mut recipients = Vec::new();
         let mut pause = Duration::ZERO;
         let (state, error) = match outcome.with_earlier_recipients(&attempt.recipients) {
             Outcome::Delivered => (DeliveryState::Delivered, String::new()),
-            // One full mailbox must not hold up what follows for the other recipients.
-            Outcome::Partial { error, deferred }
-                if deferred.is_empty() || self.is_followed(attempt) =>
-            {
+            Outcome::Partial { error, deferred } if deferred.is_empty() => {
                 (DeliveryState::Delivered, error)
             }
             Outcome::Partial { error, deferred } => {
@@ -338,25 +379,21 @@ impl Notifier {
 
         let failures = self
             .queues
-            .remove(&attempt.channel)
+            .remove(&attempt.queue())
             .map_or(0, |queue| queue.failures);
         if state == DeliveryState::Retrying {
-            let backoff_ms = (BACKOFF_MS_MIN << failures.min(8)).min(BACKOFF_MS_MAX);
-            let demanded_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
-            let queue = Queue {
-                in_flight: None,
-                failures: failures.saturating_add(1),
-                retry_at_ms: now_ms + demanded_ms.clamp(backoff_ms, RETRY_AFTER_MS_MAX),
-                deferred: Some((attempt.notification.id.clone(), recipients)),
-            };
-            self.queues.insert(attempt.channel.clone(), queue);
+            let key = QueueKey::new(&attempt.channel, &recipients);
+            let is_same_queue = key == attempt.queue();
+            let queue = self.queues.entry(key).or_default();
+            queue.failures = if is_same_queue { failures } else { 0 };
+            queue.failed = is_same_queue.then(|| attempt.notification.id.clone());
+            queue.back_off(pause, now_ms);
         }
 
         let Some(mut entry) = self.view().entry(&attempt.notification.id).cloned() else {
             return true;
         };
-        let mut deliveries = entry.notification.deliveries.iter_mut();
-        let Some(delivery) = deliveries.find(|delivery| delivery.channel == attempt.channel) else {
+        let Some(delivery) = entry.delivery(&attempt.channel) else {
             return true;
         };
 
@@ -364,15 +401,19 @@ impl Notifier {
         let is_recent = time.distance(updated) < ERROR_UPDATE_INTERVAL;
         let is_same = delivery.state == state
             && delivery.settings_checksum == Some(checksum)
-            && delivery.error.starts_with(PARTIAL) == error.starts_with(PARTIAL);
+            && entry.recipients(&attempt.channel) == recipients;
         if is_same && failures > 0 && (delivery.error == error || is_recent) {
             return false;
         }
 
-        delivery.state = state;
-        delivery.error = error;
-        delivery.settings_checksum = Some(checksum);
-        delivery.unix_ms = time.unsigned_ms().max(delivery.unix_ms + 1);
+        let delivery = Delivery {
+            channel: attempt.channel.clone(),
+            state,
+            unix_ms: time.unsigned_ms().max(delivery.unix_ms + 1),
+            error,
+            settings_checksum: Some(checksum),
+        };
+        entry.set_delivery(delivery, &recipients);
         self.add_unsaved(entry);
         true
     }

@@ -467,36 +467,92 @@ fn attempt(notifier: &mut Notifier, now_ms: u64, outcome: Outcome) -> Option<Str
     ))
 }
 
+fn deferred(recipient: &str) -> Outcome {
+    Outcome::Partial {
+        error: format!("{}: mailbox full", super::PARTIAL),
+        deferred: vec![recipient.to_owned()],
+    }
+}
+
+/// Returns the notifier of a new leader, which has only the record.
+fn successor(notifier: &Notifier) -> Notifier {
+    let record = Ledger::decode(&notifier.view().encode());
+    let mut successor = Notifier::default();
+    successor.set_saved(record.expect("the record decodes"));
+    successor
+}
+
 #[test]
-fn deferred_recipient_is_retried_alone_and_holds_up_nothing() {
-    let deferred = || Outcome::Partial {
-        error: "mailbox full".to_owned(),
-        deferred: vec!["b".to_owned()],
+fn deferred_recipients_hold_up_nothing_and_get_every_notification() {
+    let mut notifier = notifier_with(&["first", "second", "third"]);
+    let mut attempts = Vec::new();
+    for outcome in [deferred("b"), deferred("c"), Outcome::Delivered] {
+        attempts.extend(attempt(&mut notifier, 0, outcome));
+    }
+    assert_eq!(attempts, ["first []", "second []", "third []"]);
+
+    let mut notifier = successor(&notifier);
+    let delivered = || Outcome::Delivered;
+    let outcomes = [deferred("b"), delivered(), delivered(), delivered()];
+    let retry = |(minute, outcome): (u64, _)| attempt(&mut notifier, minute * 60_000, outcome);
+    let retries = Vec::from_iter((1..).zip(outcomes).filter_map(retry));
+    assert_eq!(
+        retries,
+        [r#"first ["b"]"#, r#"second ["c"]"#, r#"first ["b"]"#]
+    );
+}
+
+#[test]
+fn notice_reports_the_notifications_that_a_dead_channel_has_missed() {
+    let mut cluster = Cluster {
+        is_link_down: true,
+        ..Cluster::default()
     };
-    let mut notifier = notifier_with(&["first"]);
+    let lasting = check(CheckName::Quota, Critical);
+    for round in 0..30 {
+        let passing = check(CheckName::SlowDisk, Warning).about(&format!("m{round}"));
+        for checks in [vec![lasting.clone(), passing], vec![lasting.clone()]] {
+            cluster.checks = checks;
+            (0..25).for_each(|_| {
+                cluster.now_ms += 1000;
+                cluster.step(0, Role::Leader);
+            });
+        }
+    }
 
-    let mut attempts = vec![attempt(&mut notifier, 0, deferred())];
-    attempts.push(attempt(&mut notifier, 60_000, deferred()));
-    add_notification(&mut notifier, "second");
-    attempts.push(attempt(&mut notifier, 120_000, deferred()));
-    attempts.push(attempt(&mut notifier, 120_000, Outcome::Delivered));
+    cluster.is_link_down = false;
+    cluster.run(120);
+    let [notice, rest @ ..] = &cluster.received[..] else {
+        panic!("nothing was received")
+    };
+    assert_eq!(notice.summary(), "Notice: 11 notifications dropped");
+    assert!(notice.changes[0].detail.ends_with("still failing: Title."));
+    assert_eq!(rest.len(), 49);
+    assert_eq!(cluster.events(CheckName::Quota), []);
+}
 
-    let expected = ["first []", r#"first ["b"]"#, r#"first ["b"]"#, "second []"];
-    assert_eq!(attempts, expected.map(|attempt| Some(attempt.to_owned())));
+#[test]
+fn notice_goes_only_to_the_recipients_that_lack_a_notification() {
+    let mut notifier = Notifier::default();
+    for number in 0..52 {
+        add_notification(&mut notifier, &number.to_string());
+        attempt(&mut notifier, 0, deferred(["b", "c"][number % 2]));
+        let record = notifier.view().into_owned();
+        notifier.set_saved(record);
+    }
+
+    let notice = attempt(&mut notifier, 60_000, Outcome::Delivered);
+    assert_eq!(notice.as_deref(), Some(r#"2-dropped ["b", "c"]"#));
 }
 
 #[test]
 fn notification_counts_as_arrived_once_a_recipient_has_it() {
     let down = || Outcome::Unavailable("connection refused".to_owned());
-    let deferred = Outcome::Partial {
-        error: format!("{}: mailbox full", super::PARTIAL),
-        deferred: vec!["b".to_owned()],
-    };
     let rejected = Outcome::Rejected("554".to_owned());
     let mut notifier = notifier_with(&["first"]);
 
     let mut arrivals = Vec::new();
-    for (minute, outcome) in (0..).zip([down(), deferred, down(), rejected]) {
+    for (minute, outcome) in (0..).zip([down(), deferred("b"), down(), rejected]) {
         attempt(&mut notifier, minute * 60_000, outcome).expect("it is due");
         let view = notifier.view();
         let notification = view.notifications().next().expect("it is kept");
