@@ -91,7 +91,7 @@ async function tour(page, { link, password }, demo) {
   await capture(page, "images/keys.png");
 
   await open("/watches");
-  await page.getByRole("button", { name: "/flags/*", exact: true }).click();
+  await page.getByRole("button", { name: "/config/*", exact: true }).click();
   await sleep(SPARKLINE_MS);
   await capture(page, "images/watches.png");
 

@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 
+use kvorum_admin_api::deliveries::Deliveries;
 use kvorum_pki::local_socket;
 use kvorum_tests::cli::{output, run_cli, succeeded, text};
 use kvorum_tests::http;
@@ -87,6 +88,25 @@ fn is_published(console: SocketAddr) -> bool {
     TcpStream::connect(("127.255.255.254", console.port())).is_ok()
 }
 
+/// Returns the users of the instances that lack the latest change under `/config/`.
+fn behind_on_config(data_dir: &Path) -> Vec<String> {
+    let socket = local_socket::connect(data_dir, "admin.sock").expect("the member runs");
+    let request = "GET /admin/v1/watches/deliveries";
+    let response = http::request(socket, request, &["Host: localhost"], "");
+    let body = response.expect("the member responds").body;
+    let deliveries: Deliveries = serde_json::from_value(body).expect("a valid response");
+
+    let mut users = Vec::new();
+    for range in deliveries.ranges {
+        if let Some(latest) = range.latest.filter(|_| range.key.bytes() == b"/config/") {
+            let instances = range.instances.into_iter();
+            let behind = instances.filter(|instance| instance.delivered_revision < latest.revision);
+            users.extend(behind.map(|instance| instance.user));
+        }
+    }
+    users
+}
+
 #[test]
 #[ignore = "slow tier: long"]
 fn serves_sample_data_and_cleans_up() {
@@ -108,6 +128,15 @@ fn serves_sample_data_and_cleans_up() {
         } else {
             Err(keys)
         }
+    });
+
+    until(|| {
+        let users = text(&run_cli(&members[0], &["user", "list"]));
+        users.contains("support").then_some(()).ok_or(users)
+    });
+    until(|| match behind_on_config(&members[0]) {
+        users if users == ["kiosk"] => Ok(()),
+        users => Err(users),
     });
 
     let is_running = || local_socket::connect(&members[1], "admin.sock").is_ok();

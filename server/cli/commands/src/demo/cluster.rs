@@ -23,6 +23,10 @@ const NAMES: [&str; 3] = ["demo-1", "demo-2", "demo-3"];
 const CRASHED: usize = 1;
 /// Directory of the backups, beside the data directories.
 const BACKUPS: &str = "backups";
+/// Configuration file of all members, beside the data directories.
+const CONFIG: &str = "kvorum.toml";
+/// The user that this file declares.
+const DECLARED_USER: &str = "support";
 /// Timeout for each step of the startup.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -59,6 +63,9 @@ impl Cluster {
         let data_dirs = NAMES.map(|name| self.dir.join(name));
         let first = &data_dirs[0];
         let mut console = Some(console);
+        self.declare_user()
+            .await
+            .context("failed to declare a user")?;
 
         for (voters, (name, data_dir)) in (1..).zip(NAMES.into_iter().zip(&data_dirs)) {
             let flags = member_flags(name, data_dir, console.take())?;
@@ -85,6 +92,16 @@ impl Cluster {
         }
 
         Ok(data_dirs)
+    }
+
+    /// Generates the key of an observer, and writes its section to the configuration file.
+    async fn declare_user(&self) -> Result<()> {
+        let mut command = kvorum()?;
+        command.args(["admin", "keygen", DECLARED_USER, "--access=observer"]);
+        command.arg("--out-dir").arg(self.dir.join(DECLARED_USER));
+
+        let section = run(command, "").await?;
+        Ok(fs::write(self.dir.join(CONFIG), section)?)
     }
 
     /// Kills one member, or starts it if it has exited. Returns a message for the user.
@@ -220,6 +237,8 @@ fn member_flags(
     flags.extend([
         "--backup-allowed-paths".into(),
         data_dir.with_file_name(BACKUPS).into(),
+        "--config".into(),
+        data_dir.with_file_name(CONFIG).into(),
     ]);
     Ok(flags)
 }

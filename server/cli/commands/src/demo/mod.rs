@@ -95,12 +95,19 @@ async fn serve(cluster: &mut Cluster, published_port: Option<u16>) -> Result<()>
     let [first, ..] = &data_dirs;
 
     let mut applications = Vec::new();
-    for (service, data_dir) in Service::ALL.into_iter().zip(data_dirs.iter().cycle()) {
+    for (service, data_dir) in Service::RUNNING.into_iter().zip(data_dirs.iter().cycle()) {
         let application = Application::create(data_dir, service)?;
         let written = application.write_initial_data().await;
         written.context("failed to write the sample data")?;
         applications.push(application);
     }
+
+    // A member forgets who is gone when it restarts, so this is not the one that the user can crash.
+    let kiosk = Application::create(first, Service::Kiosk)?;
+    kiosk
+        .watch_briefly()
+        .await
+        .context("failed to watch the sample data")?;
 
     cluster::set_up_backups(first)
         .await

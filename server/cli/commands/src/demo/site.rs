@@ -21,6 +21,8 @@ pub(super) enum Service {
     Rollout,
     /// Makes one bad deployment.
     Deploy,
+    /// Is switched off before that deployment, and so does not receive it.
+    Kiosk,
 }
 
 /// Request of a service.
@@ -31,7 +33,8 @@ pub(super) enum Action {
 }
 
 impl Service {
-    pub(super) const ALL: [Self; 7] = [
+    /// The services that run for as long as the demo does.
+    pub(super) const RUNNING: [Self; 7] = [
         Self::Shop,
         Self::Till,
         Self::Inventory,
@@ -50,6 +53,7 @@ impl Service {
             Self::Scanner => "scanner",
             Self::Rollout => "rollout",
             Self::Deploy => "deploy",
+            Self::Kiosk => "kiosk",
         }
     }
 
@@ -62,7 +66,7 @@ impl Service {
             Self::Gateway => &["/config/", "/routes/", "/services/"],
             Self::Scanner => &["/config/", "/devices/", "/inventory/"],
             Self::Rollout => &["/config/", "/flags/", "/routes/"],
-            Self::Deploy => &["/config/"],
+            Self::Deploy | Self::Kiosk => &["/config/"],
         }
     }
 
@@ -72,7 +76,7 @@ impl Service {
             Self::Till => 4,
             Self::Shop => 2,
             Self::Inventory | Self::Gateway => 1,
-            Self::Scanner | Self::Rollout | Self::Deploy => 0,
+            Self::Scanner | Self::Rollout | Self::Deploy | Self::Kiosk => 0,
         }
     }
 
@@ -84,6 +88,7 @@ impl Service {
             Self::Inventory => &["/config/", "/shop/orders/"],
             Self::Gateway => &["/routes/", "/services/"],
             Self::Scanner => &["/inventory/"],
+            Self::Kiosk => &["/config/"],
             Self::Rollout | Self::Deploy => &[],
         };
         let for_each_instance = (0..self.instances().max(1)).flat_map(|_| names);
@@ -105,7 +110,7 @@ impl Service {
                 .collect(),
             Self::Inventory => (0..PRODUCTS).map(|n| sample_data::stock(n, 0)).collect(),
             Self::Scanner => (0..SCANNERS).map(|n| sample_data::scanner(n, 0)).collect(),
-            Self::Till | Self::Gateway | Self::Deploy => Vec::new(),
+            Self::Till | Self::Gateway | Self::Deploy | Self::Kiosk => Vec::new(),
         };
 
         // A transaction may have 128 operations by default.
@@ -126,6 +131,7 @@ impl Service {
             Self::Inventory => vec![Action::Put(sample_data::stock(product, step))],
             Self::Gateway => vec![Action::Get("/routes/api.example.com".to_owned())],
             Self::Scanner => vec![Action::Put(sample_data::scanner(step % SCANNERS, step))],
+            Self::Kiosk => Vec::new(),
             Self::Deploy if step > 1 => Vec::new(),
             Self::Deploy => {
                 let action = |(key, value): (&str, Option<&str>)| match value {
@@ -147,7 +153,7 @@ impl Service {
     /// Returns the pause before the next step. Customers come in waves, so it varies with the time since the start.
     pub(super) fn pause(self, elapsed: Duration) -> Duration {
         let average_ms = match self {
-            Self::Rollout => return Duration::from_secs(45),
+            Self::Rollout | Self::Kiosk => return Duration::from_secs(45),
             // The other services register first, so that the deployment is the latest change of note.
             Self::Deploy => return Duration::from_secs(2),
             Self::Till => 40,

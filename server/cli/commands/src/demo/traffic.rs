@@ -12,7 +12,7 @@ use kvorum_proto::etcdserverpb::request_op::Request;
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, RangeRequest,
-    RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
+    RequestOp, TxnRequest, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use tokio_stream::StreamExt as _;
 
@@ -71,6 +71,13 @@ impl Application {
             };
             client.kv().txn(transaction).await?;
         }
+        Ok(())
+    }
+
+    /// Opens the service's watches, and disconnects once the member has created one.
+    pub(super) async fn watch_briefly(&self) -> Result<()> {
+        let client = self.connect().await?;
+        self.open_watches(&client).await?.message().await?;
         Ok(())
     }
 
@@ -136,8 +143,15 @@ impl Application {
         }
     }
 
-    /// Opens the service's watches on one stream, and discards the events.
+    /// Watches, and discards the events.
     async fn watch(&self, client: &Client) -> Result<()> {
+        let mut responses = self.open_watches(client).await?;
+        while responses.message().await?.is_some() {}
+        Ok(())
+    }
+
+    /// Opens the service's watches on one stream.
+    async fn open_watches(&self, client: &Client) -> Result<tonic::Streaming<WatchResponse>> {
         let create = |name: String| {
             // In ASCII, `0` follows `/`.
             let end = name.strip_suffix('/').map(|folder| format!("{folder}0"));
@@ -153,9 +167,7 @@ impl Application {
         let requests: Vec<_> = self.service.watched().into_iter().map(create).collect();
 
         let requests = tokio_stream::iter(requests).chain(tokio_stream::pending());
-        let mut responses = client.watch().watch(requests).await?.into_inner();
-        while responses.message().await?.is_some() {}
-        Ok(())
+        Ok(client.watch().watch(requests).await?.into_inner())
     }
 
     /// Performs the service's steps, starting after `step`.
