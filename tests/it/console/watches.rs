@@ -9,6 +9,7 @@ use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::{Duplex, Rpc};
 use kvorum_tests::until::until_async;
 use serde_json::{Value, json};
+use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 
 use super::{Browser, PASSWORD, member_with_login, setup_code};
@@ -208,4 +209,32 @@ async fn reports_to_which_instances_the_latest_change_was_delivered() {
     assert!(
         range["instances"][1]["start_revision"].as_i64() > range["latest"]["revision"].as_i64()
     );
+}
+
+#[test]
+fn frozen_client_is_behind_on_one_small_change_until_it_reads_again() {
+    let dir = TestDir::new("console-frozen-watcher");
+    let server = member_with_login(&dir).started();
+    let mut browser = Browser::new(&server);
+    let setup = json!({"code": setup_code(&server), "password": PASSWORD});
+    assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
+
+    // The connections of a single-threaded runtime run only within `block_on`.
+    let running = Runtime::new().expect("a runtime");
+    let frozen = Builder::new_current_thread().enable_all().build();
+    let frozen = frozen.expect("a runtime");
+    let _reader = running.block_on(watch(&server, "127.0.0.2:0"));
+    let _stuck = frozen.block_on(watch(&server, "127.0.0.3:0"));
+
+    running.block_on(async {
+        let writer = server.rpc().await;
+        writer.call(put("app/a", "1")).await.expect("written");
+        wait_for_deliveries(&mut browser, &["127.0.0.2 delivered", "127.0.0.3 behind"]).await;
+
+        let member = wait_until_late(&mut browser).await;
+        assert_eq!(member["report"]["watches"][0]["behind_revisions"], 1);
+    });
+
+    let delivered = ["127.0.0.2 delivered", "127.0.0.3 delivered"];
+    frozen.block_on(wait_for_deliveries(&mut browser, &delivered));
 }

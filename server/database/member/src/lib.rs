@@ -84,3 +84,4 @@ pub use state::memory::pool::{
 };
 pub use state::memory::usage::MemoryUsage;
 pub use state::watch_service::ended_watches::{EndedWatch, REPORTED_KEY_BYTES_MAX};
+pub use state::watch_service::read_receipt::ReadReceipt;

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue, header};
+use kvorum_member::ReadReceipt;
 use kvorum_telemetry::ClientOrigin;
 use kvorum_telemetry::clients::instances::ClientConnection;
 
@@ -34,6 +35,8 @@ pub(crate) struct ConnectionInfo {
     pub(crate) limiter: Arc<ClientLimiter>,
     /// Unread responses of this connection.
     pub(crate) unread_responses: Arc<UnreadResponses>,
+    /// Whether the client reads its watch events. Over HTTP/1, which has no pings, it is never overdue.
+    pub(crate) read_receipt: Arc<ReadReceipt>,
     pub(crate) small_calls: SmallCalls,
     /// Executor of the calls on this connection. Without effect for HTTP/1.
     pub(crate) calls: CallExecutor,

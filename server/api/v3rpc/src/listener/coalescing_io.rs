@@ -125,12 +125,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> CoalescingIo<S> {
         std::mem::take(&mut self.0.borrow_mut().written)
     }
 
-    /// Sends a ping with the next flush.
-    pub(crate) fn ping(&self) {
+    /// Sends a ping with the next flush. Returns `false` if that is impossible, because another frame is unfinished.
+    pub(crate) fn ping(&self) -> bool {
         let mut inner = self.0.borrow_mut();
-        if let Some(frame) = inner.monitor.ping() {
-            inner.out.extend_from_slice(&frame);
-        }
+        let Some(frame) = inner.monitor.ping() else {
+            return false;
+        };
+
+        inner.out.extend_from_slice(&frame);
+        true
     }
 
     /// Returns `true` while the client has not finished a header block.

@@ -467,6 +467,7 @@ impl ConnectedClient {
             small_calls: SmallCalls::new(limiter.memory.call_buffers()),
             limiter,
             unread_responses: UnreadResponses::for_connection(),
+            read_receipt: Arc::default(),
             calls: CallExecutor::default(),
         }
     }

@@ -39,6 +39,7 @@ use crate::listener::call_body::CallBody;
 use crate::listener::coalescing_io::CoalescingIo;
 use crate::listener::grown_buffers::GrownBuffers;
 use crate::listener::io_pause::IoPause;
+use crate::listener::read_check::ReadCheck;
 use crate::options::{ListenerScope, ServerOptions};
 use crate::route::{Rpc, Stream};
 use crate::services::reflection;
@@ -115,6 +116,7 @@ where
     let (scope, identity) = (info.scope, info.identity.clone());
     let info = Rc::new(info);
     let grown_buffers = GrownBuffers::new(&cx, &info);
+    let read_check = ReadCheck::new(Arc::clone(&info.read_receipt));
     let finite_calls = Rc::new(Cell::new(0));
     let service = {
         let cx = Rc::clone(&cx);
@@ -145,6 +147,7 @@ where
         header_block_timer: None,
         ping_interval_min: options.ping_interval_min,
         keepalive: Keepalive::new(options),
+        read_check,
         io_pause: None,
     };
 
@@ -252,6 +255,7 @@ struct Driver<'a, S, C> {
     header_block_timer: Option<Pin<Box<Sleep>>>,
     ping_interval_min: Duration,
     keepalive: Keepalive,
+    read_check: ReadCheck,
     /// Pause after a long pass.
     io_pause: Option<Arc<IoPause>>,
 }
@@ -268,6 +272,8 @@ fn poll_unconstrained<T>(
 struct Keepalive {
     timer: Pin<Box<Sleep>>,
     awaiting_pong: bool,
+    /// True if the client has sent something since the timer was set.
+    has_received: bool,
     interval: Duration,
     timeout: Duration,
 }
@@ -277,6 +283,7 @@ impl Keepalive {
         Self {
             timer: Box::pin(sleep(options.keepalive_interval)),
             awaiting_pong: false,
+            has_received: false,
             interval: options.keepalive_interval,
             timeout: options.keepalive_timeout,
         }
@@ -288,7 +295,7 @@ impl Keepalive {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         while self.timer.as_mut().poll(task).is_ready() {
-            let has_received = socket.take_received();
+            let has_received = std::mem::take(&mut self.has_received);
             if self.awaiting_pong && !has_received {
                 return Poll::Ready(());
             }
@@ -358,6 +365,10 @@ where
         if socket.too_many_pings(open, self.ping_interval_min) {
             return Poll::Ready(Err(io::Error::other("too many pings from client")));
         }
+
+        let has_received = socket.take_received();
+        self.read_check.poll(has_received, || socket.ping(), task);
+        self.keepalive.has_received |= has_received;
 
         let is_dead = self.keepalive.poll(socket, task).is_ready();
         let flushed = poll_unconstrained(|task| socket.poll_flush_buffer(task), task);

@@ -16,4 +16,5 @@ pub(crate) mod http1;
 pub(crate) mod http2;
 pub(crate) mod https_redirect;
 mod io_pause;
+mod read_check;
 pub(crate) mod rejection_log;

@@ -57,7 +57,8 @@ pub(crate) async fn watch(
 ) -> Result<(), Status> {
     let mut stream = handle
         .watch(origin, message_bytes_max)
-        .charged_to(&out.info.limiter.memory);
+        .charged_to(&out.info.limiter.memory)
+        .confirmed_by(&out.info.read_receipt);
     let mut half_closed = false;
     let mut requests = 0_u32;
     loop {

@@ -125,6 +125,7 @@ impl WatchHub {
                 first_revision: next,
                 created_ms: self.now_ms,
                 events: 0,
+                last_queued_revision: 0,
                 fragment: r.fragment,
                 progress_notify: r.progress_notify,
                 is_idle: false,

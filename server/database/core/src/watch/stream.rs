@@ -105,6 +105,8 @@ pub(super) struct StreamBuffer {
     after_transfer: Vec<BufferedFrame>,
     memory: Backlog,
     is_interrupted: bool,
+    /// Main revision from which the client has not read the events that have left the buffer.
+    pub(super) unread_from: Option<i64>,
 }
 
 impl StreamBuffer {
@@ -120,6 +122,7 @@ impl StreamBuffer {
             after_transfer: Vec::new(),
             memory: Backlog::new(&BufferAccount::unlimited(), SMALL_BYTES),
             is_interrupted: false,
+            unread_from: None,
         }
     }
 
@@ -199,6 +202,11 @@ impl StreamBuffer {
 
     pub(super) const fn is_interrupted(&self) -> bool {
         self.is_interrupted
+    }
+
+    /// Returns the oldest main revision in the next response; `None` if it has no events.
+    pub(super) fn next_revision(&self) -> Option<i64> {
+        Some(self.frames.front()?.events?.first)
     }
 
     /// Returns the number of buffered events.

@@ -108,6 +108,7 @@ impl MemberHandle {
         let mut clients: BTreeMap<Arc<ClientOrigin>, WatchClient> = BTreeMap::new();
         for (hub, service) in hubs.iter().enumerate() {
             let mut streams = service.lock();
+            streams.update_unread();
             let status = streams.hub.status(limit);
             for stream in &status.streams {
                 let origin = streams.counted_client(stream.id);

@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 use crate::handle::MemberHandle;
 use crate::state::memory::capacity_check;
 use crate::state::memory::pool::{MemoryClient, StandingMemory};
+use crate::state::watch_service::read_receipt::ReadReceipt;
 
 /// A client's watch stream: accepts requests and returns encoded responses.
 #[derive(Debug)]
@@ -24,6 +25,7 @@ pub struct WatchStream {
     /// Memory of its watchers.
     memory: StandingMemory,
     is_congested: bool,
+    receipt: Option<Arc<ReadReceipt>>,
 }
 
 struct Interrupted;
@@ -51,6 +53,7 @@ impl WatchStream {
         Self {
             memory: own.standing(),
             is_congested: false,
+            receipt: None,
             handle,
             id,
             wake,
@@ -64,6 +67,17 @@ impl WatchStream {
         let mut streams = self.handle.watch_service.lock();
         streams.hub.set_account(self.id, client.stream_buffers());
         drop(streams);
+        self
+    }
+
+    /// Lets the stream's watches lag while the `receipt` of its connection is overdue.
+    #[must_use]
+    pub fn confirmed_by(mut self, receipt: &Arc<ReadReceipt>) -> Self {
+        let mut streams = self.handle.watch_service.lock();
+        streams.set_receipt(self.id, Arc::clone(receipt));
+        drop(streams);
+
+        self.receipt = Some(Arc::clone(receipt));
         self
     }
 
@@ -218,6 +232,13 @@ impl WatchStream {
 
     fn take_frame(&mut self) -> Result<Option<WatchFrame>, Interrupted> {
         let mut streams = self.handle.watch_service.lock();
+        if let Some(receipt) = &self.receipt
+            && !receipt.is_expected()
+            && let Some(revision) = streams.hub.next_revision(self.id)
+        {
+            receipt.expect_from(revision);
+        }
+
         let frame = streams.hub.take_response(self.id);
         if frame.is_none() && streams.hub.is_interrupted(self.id) {
             return Err(Interrupted);

@@ -7,8 +7,8 @@ use super::cluster::describe_range;
 use crate::components::status::Status;
 
 /// The limit of the word, for a tooltip.
-pub const DELIVERED_HELP: &str = "Delivered means that the member has passed the change to the connection. A client that is \
-    frozen or switched off may not have read it.";
+pub const DELIVERED_HELP: &str = "Delivered means that the member has passed the change to the connection. Whether the \
+    program has used it is unknown.";
 
 /// Where a change is on its way to an instance, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

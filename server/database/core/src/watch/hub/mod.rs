@@ -64,6 +64,8 @@ pub(super) struct Watcher {
     pub(super) created_ms: u64,
     /// Number of events queued for its client so far.
     pub(super) events: u64,
+    /// Main revision of the last event that was queued for its client.
+    pub(super) last_queued_revision: i64,
     pub(super) fragment: bool,
     pub(super) progress_notify: bool,
     /// True if nothing was sent since the last progress tick.
@@ -364,6 +366,7 @@ impl WatchHub {
         };
 
         w.is_idle = false;
+        w.last_queued_revision = encoded.fragments.last().map_or(0, |last| last.main);
         w.events += (encoded.fragments.iter())
             .map(|f| f.events as u64)
             .sum::<u64>();

@@ -71,6 +71,19 @@ impl WatchHub {
         self.lag_marks = [self.revision, previous];
     }
 
+    /// Returns the oldest main revision in the response that `take_response` returns next; `None` if it has no events.
+    #[must_use]
+    pub fn next_revision(&self, stream: StreamId) -> Option<i64> {
+        self.streams.get(&stream)?.next_revision()
+    }
+
+    /// Counts a stream's events from a main revision on as unread, although they were taken. `None` ends that.
+    pub fn set_unread_from(&mut self, stream: StreamId, revision: Option<i64>) {
+        if let Some(buffer) = self.streams.get_mut(&stream) {
+            buffer.unread_from = revision;
+        }
+    }
+
     /// Returns the state of all streams, and of the `limit` watchers that are furthest behind.
     #[must_use]
     pub fn status(&self, limit: usize) -> HubStatus {
@@ -165,7 +178,12 @@ impl WatchHub {
     pub(super) fn lag(&self, w: &Watcher, unread: Option<&UnreadEvents>) -> WatcherLag {
         let end = self.revision + 1;
         let queued = if w.synced { end } else { w.next_revision };
-        let next = unread.map_or(queued, |unread| unread.first.min(queued));
+        let buffered = unread.map_or(queued, |unread| unread.first.min(queued));
+
+        let taken = self.streams.get(&w.stream).and_then(|s| s.unread_from);
+        let next = taken
+            .filter(|first| *first <= w.last_queued_revision)
+            .map_or(buffered, |first| first.max(w.first_revision).min(buffered));
         WatcherLag {
             // A watcher may start at a future revision, and is then not behind.
             revisions: u64::try_from(end - next).unwrap_or(0),

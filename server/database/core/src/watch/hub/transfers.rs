@@ -152,6 +152,7 @@ impl WatchHub {
 
             if let Some(watcher) = self.watchers.get_mut(&transfer.watcher) {
                 watcher.is_idle = false;
+                watcher.last_queued_revision = transfer.next.main;
                 watcher.events += fragment.events as u64;
             }
         }

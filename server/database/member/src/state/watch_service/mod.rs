@@ -1,6 +1,7 @@
 //! Watch hub of an I/O thread, fed by the dispatch task of its handle.
 
 pub(crate) mod ended_watches;
+pub(crate) mod read_receipt;
 mod recent_watches;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use kvorum_core::backend::BackendError;
 use kvorum_core::watch::{EventBatch, HistoryReader, StreamId, WatchHub, WatchResponseHeader};
 use kvorum_telemetry::ClientOrigin;
 use parking_lot::{Mutex, MutexGuard};
+use read_receipt::ReadReceipt;
 use recent_watches::RecentWatches;
 use tokio::sync::Notify;
 
@@ -27,6 +29,13 @@ struct OpenStream {
     client: Arc<ClientOrigin>,
     /// The client without its port, so that all of its connections are counted together.
     counted_as: Arc<ClientOrigin>,
+    receipt: Option<Arc<ReadReceipt>>,
+}
+
+impl OpenStream {
+    fn unread_from(&self) -> Option<i64> {
+        self.receipt.as_ref()?.unread_from()
+    }
 }
 
 /// Watch hub and the member's metadata about its streams.
@@ -88,7 +97,22 @@ impl HubWithStreams {
         self.recent.record(&stream.counted_as, now_ms);
     }
 
+    pub(crate) fn set_receipt(&mut self, id: StreamId, receipt: Arc<ReadReceipt>) {
+        if let Some(stream) = self.open.get_mut(&id) {
+            stream.receipt = Some(receipt);
+        }
+    }
+
+    /// Passes the overdue receipts to the hub. Call this before a report on its watchers.
+    pub(crate) fn update_unread(&mut self) {
+        for (id, stream) in &self.open {
+            self.hub.set_unread_from(*id, stream.unread_from());
+        }
+    }
+
     pub(crate) fn close(&mut self, id: StreamId) {
+        let unread_from = self.open.get(&id).and_then(OpenStream::unread_from);
+        self.hub.set_unread_from(id, unread_from);
         self.hub.close_stream(id);
         self.record_ended();
         self.open.remove(&id);
@@ -145,6 +169,7 @@ impl WatchService {
             wake,
             counted_as: Arc::new(client.without_port()),
             client: Arc::new(client),
+            receipt: None,
         };
         let mut streams = self.streams.lock();
         let id = streams.hub.open_stream(fragment_bytes);
