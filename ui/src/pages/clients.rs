@@ -84,21 +84,20 @@ fn tables(report: &TrafficReport) -> Vec<DataTable> {
         throughput(report.total.received_bytes_per_s),
         throughput(report.total.sent_bytes_per_s)
     )];
-    if report.clients.is_empty() {
+    if report.total == TrafficRates::default() {
         notes.clear();
     }
     if !report.unreachable_members.is_empty() {
         notes.push(format!(
-            "No response from {}; their traffic is missing",
+            "No response from {}",
             report.unreachable_members.join(", ")
         ));
     }
-    if !report.restarted_members.is_empty() {
-        notes.push(format!(
-            "Traffic from before the last start of {} is missing",
-            report.restarted_members.join(", ")
-        ));
-    }
+
+    let rows = |entries: &[TrafficEntry], row: fn(&TrafficEntry) -> TableRow| {
+        let rows = entries.iter().map(row);
+        rows.chain(unattributed_row(report)).collect()
+    };
 
     let clients = DataTable {
         title: "Top clients".to_owned(),
@@ -111,7 +110,7 @@ fn tables(report: &TrafficReport) -> Vec<DataTable> {
             "Sent",
             "Largest call",
         ],
-        rows: report.clients.iter().map(client_row).collect(),
+        rows: rows(&report.clients, client_row),
         empty: "No requests are recorded for this time range. Members keep these statistics for one hour, and lose them when they restart.".to_owned(),
     };
     let prefixes = DataTable {
@@ -128,10 +127,29 @@ fn tables(report: &TrafficReport) -> Vec<DataTable> {
             "Sent",
             "Largest call",
         ],
-        rows: report.prefixes.iter().map(prefix_row).collect(),
+        rows: rows(&report.prefixes, prefix_row),
         empty: "No key requests are recorded for this time range.".to_owned(),
     };
     vec![clients, prefixes]
+}
+
+/// The traffic of members that no longer know their clients.
+fn unattributed_row(report: &TrafficReport) -> Option<TableRow> {
+    if report.unattributed_members.is_empty() {
+        return None;
+    }
+
+    let members = report.unattributed_members.join(", ");
+    let subject = Cell::Text(
+        "Unknown".to_owned(),
+        format!("Details were lost with a stop of {members}"),
+    );
+    Some(row(
+        "?".to_owned(),
+        subject,
+        report.unattributed,
+        Cell::text(""),
+    ))
 }
 
 fn client_row(entry: &TrafficEntry) -> TableRow {
@@ -140,11 +158,12 @@ fn client_row(entry: &TrafficEntry) -> TableRow {
         Some(prefix) => format!("{} {}", entry.method, bytes::escaped(&prefix.bytes())),
         None => entry.method.clone(),
     };
+    let id = format!("{name} {details}");
     row(
-        format!("{name} {details}"),
+        id,
         Cell::Text(name, details),
-        entry,
-        call,
+        entry.rates,
+        largest_call(entry, call),
     )
 }
 
@@ -153,16 +172,20 @@ fn prefix_row(entry: &TrafficEntry) -> TableRow {
     let key = prefix.bytes();
     let link = Cell::Link(bytes::escaped(&key), KeysUrl::default().under(&key).href());
     let call = format!("{} by {}", entry.method, describe_client(&entry.client).0);
-    row(prefix.base64, link, entry, call)
+    row(prefix.base64, link, entry.rates, largest_call(entry, call))
 }
 
-fn row(id: String, subject: Cell, entry: &TrafficEntry, call: String) -> TableRow {
+fn largest_call(entry: &TrafficEntry, call: String) -> Cell {
+    Cell::Text(format::bytes(entry.largest_bytes), call).sorted_by(entry.largest_bytes as f64)
+}
+
+fn row(id: String, subject: Cell, rates: TrafficRates, largest_call: Cell) -> TableRow {
     let TrafficRates {
         requests_per_s,
         errors_per_s,
         received_bytes_per_s,
         sent_bytes_per_s,
-    } = entry.rates;
+    } = rates;
     let errors = if errors_per_s > 0.0 {
         Cell::Warning(format::rate(errors_per_s), String::new())
     } else {
@@ -177,8 +200,7 @@ fn row(id: String, subject: Cell, entry: &TrafficEntry, call: String) -> TableRo
             errors.sorted_by(errors_per_s),
             Cell::text(throughput(received_bytes_per_s)).sorted_by(received_bytes_per_s),
             Cell::text(throughput(sent_bytes_per_s)).sorted_by(sent_bytes_per_s),
-            Cell::Text(format::bytes(entry.largest_bytes), call)
-                .sorted_by(entry.largest_bytes as f64),
+            largest_call,
         ],
         actions: Vec::new(),
     }

@@ -17,11 +17,14 @@ pub struct TrafficReport {
     pub clients: Vec<TrafficEntry>,
     /// Busiest prefixes. Watch events count for their client only.
     pub prefixes: Vec<TrafficEntry>,
-    /// Names of the members that did not respond. Their traffic is missing.
+    /// Names of the members that did not respond.
     pub unreachable_members: Vec<String>,
-    /// Names of the members that were started after the covered time had begun. Their earlier traffic is missing.
+    /// Part of `total` whose clients and prefixes are unknown, because their member was restarted or removed, or did not respond.
     #[serde(default)]
-    pub restarted_members: Vec<String>,
+    pub unattributed: TrafficRates,
+    /// Names of those members.
+    #[serde(default)]
+    pub unattributed_members: Vec<String>,
     /// Part of the requested span that any member has statistics for, in seconds. All rates are averages over it.
     #[serde(default)]
     pub covered_s: f64,
@@ -91,6 +94,13 @@ impl TrafficReport {
     pub const SPAN_MAX_S: u64 = 3600;
     /// Number of entries that are listed for their bytes, and again for their requests.
     const LISTED: usize = 20;
+
+    /// Adds traffic of a member that is in none of the reports. `rates` are averages over the covered time.
+    pub fn add_unattributed(&mut self, member_name: String, rates: &TrafficRates) {
+        self.total.add(rates);
+        self.unattributed.add(rates);
+        self.unattributed_members.push(member_name);
+    }
 
     /// Adds up the reports of several threads or members, and keeps the busiest entries.
     #[must_use]

@@ -206,6 +206,22 @@ impl History {
         selection.finish()
     }
 
+    /// Like [`Self::points`], but from the copy of a peer.
+    #[must_use]
+    pub fn peer_points(
+        &self,
+        peer: MemberId,
+        end: Timestamp,
+        span_s: u64,
+    ) -> (u32, Vec<HistoryPoint>) {
+        let selection = self
+            .recorder
+            .lock()
+            .peers
+            .select_one(peer, end.unsigned_s(), span_s);
+        selection.finish()
+    }
+
     /// Returns the metrics of the last full second.
     #[must_use]
     pub fn latest(&self) -> HistoryPoint {

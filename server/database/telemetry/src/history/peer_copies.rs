@@ -247,6 +247,15 @@ impl PeerCopies {
         }
     }
 
+    /// Selects the points of one peer in a span.
+    pub(super) fn select_one(&self, peer: MemberId, end_unix_s: u64, span_s: u64) -> Selection {
+        let mut selection = Selection::new(end_unix_s, span_s, 0);
+        if let Some(PeerCopy { points, .. }) = self.copies.get(&peer) {
+            selection.add_tiers(&COPY_TIERS, &points.slots, points.last_unix_s);
+        }
+        selection
+    }
+
     /// Selects the points of each peer in a span. Of the peers in `reachable`, which report their own history, returns
     /// only the preserved failures.
     pub(super) fn select(
