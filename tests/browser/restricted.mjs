@@ -64,6 +64,14 @@ async function signIn(name) {
   await pageHeading(page, "Overview").waitFor();
 }
 
+/** A page repeats a denied request once it follows the store. Leaving it keeps that response from arriving after the step. */
+function expectingDenials(step) {
+  return browser.expectingErrors(async () => {
+    await step();
+    await page.goto("about:blank");
+  }, /403/);
+}
+
 /** Takes a screenshot, and fails if the page shows a key of someone else. */
 async function capture(name) {
   await page.screenshot({ path: join(out, `restricted-${name}.png`) });
@@ -104,19 +112,20 @@ for (const [name, { keys, canWrite }] of Object.entries(USERS).filter(([, { keys
     expect((await anchor("Edit").count()) === (canWrite ? 1 : 0), "Edit does not match the role");
     await capture(`${name}-link`);
 
+    // The panel of the Keys page has this text too.
     await anchor("Changes").click();
-    await panel.getByText(`new for ${name}`).waitFor();
+    await page.locator(".page.changes").getByRole("article").getByText(`new for ${name}`).waitFor();
     await capture(`${name}-changes`);
   });
 
   await check(`${name}: is led from a foreign prefix to the own keys`, async () => {
-    await browser.expectingErrors(async () => {
+    await expectingDenials(async () => {
       await page.goto(`${base}/keys?prefix=/other/`);
       await anchor("Show your keys").waitFor();
       await capture(`${name}-denied`);
       await anchor("Show your keys").click();
       await page.locator(".listing tbody a.row").first().waitFor();
-    }, /403/);
+    });
   });
 }
 
@@ -155,7 +164,7 @@ await check("prefix: rolls back an entry from the list of all changes", async ()
 
 await check("writer: creates a key, and is told that it was saved", async () => {
   await signIn("writer");
-  await browser.expectingErrors(async () => {
+  await expectingDenials(async () => {
     await page.goto(`${base}/keys`);
     await page.getByText("No readable keys").waitFor();
     await anchor("New key").click();
@@ -167,7 +176,7 @@ await check("writer: creates a key, and is told that it was saved", async () => 
 
     await page.goto(`${base}/leases?view=locks`);
     await page.getByText("No locks on keys that you may read.").waitFor();
-  }, /403/);
+  });
   expect((await kvorum("get /inbox/note --print-value-only")) === "hello\n", "nothing was saved");
 });
 
