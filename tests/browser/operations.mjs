@@ -337,6 +337,11 @@ await browser.expectingErrors(async () => {
     await pageHeading(page, "Overview").waitFor();
     await banner.getByText("1 of its former 3 voters").waitFor();
     await page.locator(".feed").getByText(/Down for/).first().waitFor();
+
+    await page.goto(`${base}/recovery`);
+    await page.getByRole("heading", { name: /its recovery is incomplete/ }).waitFor();
+    await page.locator(".recovery-status code").getByText("kvorum recover set-aside").waitFor();
+    await follow("Overview");
   });
 
   await step("grows back to three members", "regrown", async () => {

@@ -206,6 +206,20 @@ fn tiles_match_a_known_load() {
         .arg(screenshots()));
 }
 
+/// The script starts the members itself, and relays their connections.
+#[test]
+#[ignore = "slow tier"]
+fn pages_describe_a_broken_link() {
+    let Some((scripts, _)) = Scripts::install().zip(program_or_skip("ss")) else {
+        return;
+    };
+
+    run(scripts
+        .node("faults.mjs")
+        .arg(kvorum_bin())
+        .arg(screenshots()));
+}
+
 /// The script starts the members itself, and moves their clocks with faketime.
 #[test]
 #[ignore = "slow tier"]

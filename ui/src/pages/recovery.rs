@@ -81,7 +81,7 @@ fn summary(plan: &RecoveryPlan) -> AnyView {
     view! {
         <section class="card recovery-status" data-level=level>
             <h2>{plan.title.clone()}</h2>
-            <p>{plan.advice.clone()}</p>
+            <p>{with_code(&plan.advice)}</p>
         </section>
         <section class="card table-card">
             <header><h2>"Members and backup"</h2></header>

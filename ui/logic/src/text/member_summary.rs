@@ -76,6 +76,11 @@ fn status(overview: &Overview, member: &MemberStatus) -> (MemberState, String) {
         return (MemberState::Unreachable, capitalize(&state));
     }
 
+    // A member without a link to the leader learns of it only from the others.
+    if health::leader_of_others(overview).is_some_and(|(_, leader)| leader.id == member.id) {
+        return (MemberState::Leader, "Leader".to_owned());
+    }
+
     let behind = match member.entries_behind {
         None => String::new(),
         Some(0) => ", up to date".to_owned(),

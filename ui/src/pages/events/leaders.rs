@@ -184,10 +184,8 @@ fn table(changes: &[LeaderChange], span: ChartSpan, now_ms: u64) -> DataTable {
         .iter()
         .filter(|change| leadership::is_in_span(change, span, now_ms));
     let outside = changes.len() - shown.clone().count();
-    let note = format!(
-        "{} more outside this time range",
-        format::count(outside as u64)
-    );
+    let outside_count = format::plural(outside as u64, "change is", "changes are");
+    let note = format!("{outside_count} outside this time range");
 
     DataTable {
         title: "Leader changes".to_owned(),
