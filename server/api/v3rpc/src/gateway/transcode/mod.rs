@@ -72,12 +72,12 @@ pub fn to_wire(json: &[u8], descriptor: &MessageDescriptor) -> Result<Vec<u8>, T
 
 /// Converts an encoded message to compact JSON, with fields in declaration order and default values omitted.
 pub fn to_json(wire: &[u8], descriptor: &MessageDescriptor) -> Result<String, TranscodeError> {
-    let mut json = Vec::with_capacity(wire.len().saturating_mul(3) / 2);
-    serde_json::to_writer(&mut json, &write::Encoded { wire, descriptor })
-        .map_err(TranscodeError::proto)?;
+    let mut json = String::with_capacity(wire.len().saturating_mul(3) / 2);
+    write::message(wire, descriptor, &mut json)?;
+
     // The buffer may be held until a slow client reads it, so release its spare capacity.
     json.shrink_to_fit();
-    String::from_utf8(json).map_err(TranscodeError::proto)
+    Ok(json)
 }
 
 /// Converts a response of this server to JSON.
