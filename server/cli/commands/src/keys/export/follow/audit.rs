@@ -79,15 +79,15 @@ impl Audit {
             Ok(()) => self.reported = revision,
             // The server is etcd or an earlier release, or it offers this client only etcd's API.
             Err(
-                error @ (ClientError::NoAdminApi(_)
+                ClientError::NoAdminApi(_)
                 | ClientError::PermissionDenied { .. }
                 | ClientError::Rejected {
                     code: ErrorCode::NotFound | ErrorCode::Forbidden,
                     ..
-                }),
+                },
             ) => {
-                let problem = format!("reads of masked values are not audited: {error}");
-                self.unsupported.raise(problem);
+                let problem = "the server offers this client no audit log, so reads of masked values are not recorded";
+                self.unsupported.raise(problem.to_owned());
             }
             Err(error) => return Err(error.into()),
         }
