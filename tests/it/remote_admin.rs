@@ -372,6 +372,7 @@ impl Client<'_> {
 const NONE: &[&str] = &[];
 const APPLICATION: &[&str] = &[
     "ApplyPlan",
+    "AuditExport",
     "DeletePrefix",
     "DownloadValue",
     "ExportKeys",
