@@ -99,7 +99,7 @@ fn advice_in_results_and_errors_names_the_cluster_and_data_stays() {
     for (line, advice) in [
         ("app list", "app add NAME --prefix PREFIX"),
         ("backup now", "backup setup"),
-        ("token revoke nonsense", "token list"),
+        ("config unset nonsense", "config list"),
     ] {
         let args = Vec::from_iter(line.split(' '));
         let printed = text(&member.run_cli(&args));

@@ -53,6 +53,11 @@ pub(crate) fn command(arguments: &str) -> String {
 
 fn own_flags() -> Option<ConnectionFlags> {
     let (command, matches) = cli::invocation()?;
+
+    // The cluster of a token is on other hosts, and no flag of this one leads to it.
+    if matches!(matches.try_get_one::<String>("token"), Ok(Some(_))) {
+        return None;
+    }
     if flag_name(&command, "login").is_some() {
         return EndpointArgs::from_arg_matches(&matches)
             .ok()?
@@ -60,7 +65,6 @@ fn own_flags() -> Option<ConnectionFlags> {
             .ok();
     }
 
-    // Without a member in the directory, as after a failed join, the advice concerns a cluster on other hosts.
     let data_dir = host_data_dir(&matches)?;
     let has_member = [IDENTITY, ADMIN_SOCKET]
         .iter()

@@ -12,7 +12,7 @@ use kvorum_types::Timestamp;
 use crate::client::{AdminClient, ca_status};
 use crate::output::escape::escape_for_terminal;
 use crate::output::time::parse_past;
-use crate::{advice, confirm, print};
+use crate::{advice, confirm, print, print_advice};
 
 pub(super) const HELP: &str = "\
 With --compromised, the command first shows the members, the administrators, the backup settings and
@@ -67,7 +67,7 @@ impl LockoutArgs {
 
         if self.confirm.as_ref() != Some(&review.code) {
             let cluster = client.get(endpoints::GetOverview)?.identity.cluster_name;
-            print(&describe_review(&review, &rejected)?);
+            print_advice(&describe_review(&review, &rejected)?);
             print(&format!("Cluster: {}\n", escape_for_terminal(&cluster)));
             if self.confirm.is_some() || !confirm("Keep what is listed, and replace all keys?")? {
                 let changed = if self.confirm.is_some() {

@@ -113,7 +113,7 @@ impl NotifyCommand {
                         "channel {name} exists as requested; nothing changed\n"
                     ));
                 }
-                let test = advice::command(&format!("notify test {}", shell_quote(&name)));
+                let test = advice::command(&format!("notify test {}", shell_quote(name)));
                 Ok(format!("channel {name} is saved; test it with `{test}`\n"))
             }
             Self::Remove(args) => args

@@ -122,7 +122,7 @@ pub fn kept_files_notice(data_dir: &Path) -> Option<String> {
         Some(other) if own.as_ref().is_some_and(|own| *own != other) => format!(
             "{} holds the data and the CA keys of another site, or of another cluster that this site has had. Whoever has \
              this disk is an administrator there. Once you are sure that no one needs the data, remove the directory. If the \
-             disk was out of your control, lock out its member at that site with `kvorum member remove --compromised`.",
+             disk was out of your control, lock out its member with `kvorum member remove --compromised` on a host of that site.",
             kept.display()
         ),
         _ => format!(
