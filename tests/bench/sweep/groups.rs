@@ -71,8 +71,8 @@ const CTL: &[Row] = &[
     same("`endpoint hashkv` of {} keys", "$CTL endpoint hashkv").of(ALL),
     pair("`snapshot save` of {} keys", "kvorum snapshot save saved.db", "etcdctl snapshot save saved.db").of(ALL).writes(),
     pair("`snapshot status` of {} keys", "kvorum snapshot status saved.db", "etcdutl snapshot status saved.db").of(ALL),
-    pair("restore a snapshot of {} keys", "kvorum restore --from saved.db --name new --data-dir $NEW", "etcdutl snapshot restore saved.db --data-dir $NEW").of(ALL),
-    own("`migrate import` of {} keys", "kvorum migrate import saved.db --name new --data-dir $NEW").of(ALL),
+    pair("restore a snapshot of {} keys", "KVORUM_DATA_DIR=$NEW kvorum restore --from saved.db --name new", "etcdutl snapshot restore saved.db --data-dir $NEW").of(ALL),
+    own("`migrate import` of {} keys", "KVORUM_DATA_DIR=$NEW kvorum migrate import saved.db --name new").of(ALL),
     same("`put`", "$CTL put /other value"),
     same("`lock`", "$CTL lock /lock true"),
     same("`user add` with a password", "$CTL user add someone:long-enough-password").writes(),
@@ -119,14 +119,14 @@ const BACKUP: &[Row] = &[
     own("`backup now` of {} keys", "kvorum backup now").of(ALL).writes(),
     own("`backup list`", "kvorum backup list"),
     own("`backup browse` in {} keys", "kvorum backup browse $FOLDER").of(ALL).writes(),
-    own("`restore --dry-run` of {} keys", "kvorum restore --from $PWD/backups --recovery-key recovery.key --name new --data-dir $NEW --dry-run").of(ALL),
-    own("`restore` {} keys", "kvorum restore --from $PWD/backups --recovery-key recovery.key --name new --data-dir $NEW").of(ALL),
+    own("`restore --dry-run` of {} keys", "KVORUM_DATA_DIR=$NEW kvorum restore --from $PWD/backups --recovery-key recovery.key --name new --dry-run").of(ALL),
+    own("`restore` {} keys", "KVORUM_DATA_DIR=$NEW kvorum restore --from $PWD/backups --recovery-key recovery.key --name new").of(ALL),
 ];
 
 #[rustfmt::skip]
-const ADD_APPLICATIONS: Row = own("`app add`, {} times", "for n in $(seq $COUNT); do kvorum app add app-$n --prefix /app/$n/; done").of(30).writes();
+const ADD_APPLICATIONS: Row = own("`app add` for {} applications", "for n in $(seq $COUNT); do kvorum app add app-$n --prefix /app/$n/; done").of(30).writes();
 #[rustfmt::skip]
-const ADD_USERS: Row = own("`user add`, {} times", "for n in $(seq $COUNT); do kvorum user add user-$n --no-password; done").of(100).writes();
+const ADD_USERS: Row = own("`user add` for {} users", "for n in $(seq $COUNT); do kvorum user add user-$n --no-password; done").of(100).writes();
 const ADD_CLIENTS: Row = call("", calls::add_leases_and_watchers).of(3000).writes();
 
 /// `doctor` finds fault with a member that runs as root, so its output shows whether it has worked.
@@ -181,7 +181,7 @@ const CONSOLE: &[Row] = &[
 
 #[rustfmt::skip]
 const S3: &[Row] = &[
-    own("`restore` {} change files, round trip of 50 ms", "kvorum restore --from s3://b/site --recovery-key recovery.key --name new --data-dir $NEW").of(CHANGE_FILES).per("file"),
+    own("`restore` {} change files, round trip of 50 ms", "KVORUM_DATA_DIR=$NEW kvorum restore --from s3://b/site --recovery-key recovery.key --name new").of(CHANGE_FILES).per("file"),
 ];
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Measures one operation.
 
 use std::{
-    fs::{self, File},
+    fs,
     path::Path,
     process::{Command, Stdio},
     sync::mpsc::{self, RecvTimeoutError},
@@ -9,22 +9,28 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use kvorum_tests::cli::Host;
-use nix::sys::{
-    resource::{UsageWho, getrusage},
-    time::TimeValLike as _,
-};
 
 use crate::process_stats::{Memory, Pid, cpu_us};
 
 const MEMORY_POLL: Duration = Duration::from_millis(10);
 const SCRIPT_TIMEOUT_S: &str = "200";
-/// The file in which GNU time reports the peak memory of a script.
-const PEAK_FILE: &str = "peak-kib";
 
-/// `until_line TEXT COMMAND...` ends a command once it has printed a line with the text.
-const FUNCTIONS: &str = r#"until_line() { grep -c -m1 -F "$1" < <(exec "${@:2}"); kill $! 2>&- || true; wait $! || true; }"#;
+/// Runs the script in `$1`, and writes its elapsed, user and system seconds to the file `seconds`. The shell's own start would
+/// be half of a short command's time.
+///
+/// In the script, `until_line TEXT COMMAND...` ends a command once it has printed a line with the text.
+const TIMER: &str = r#"
+    until_line() {
+        exec 3< <(exec "${@:2}")
+        grep -c -m1 -F "$1" <&3
+        kill $! || true
+        wait $! || true
+    }
+    TIMEFORMAT='%3R %3U %3S'
+    { time eval "$1" >output 2>errors; } 2>seconds
+"#;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sample {
@@ -75,39 +81,39 @@ pub(super) fn script(dir: &Path, text: &str) -> Command {
     let mut command = Host::LOCAL.command("/usr/bin/time");
     command
         .current_dir(dir)
-        .args(["-f", "%M", "-o", PEAK_FILE, "timeout", SCRIPT_TIMEOUT_S])
-        .args(["bash", "-e", "-o", "pipefail", "-c"])
-        .arg(format!("{FUNCTIONS}\n{text}"));
+        .env("LC_ALL", "C")
+        .args(["-f", "%M", "-o", "peak-kib", "timeout", SCRIPT_TIMEOUT_S])
+        .args(["bash", "-e", "-o", "pipefail", "-c", TIMER, "bash", text]);
     command
 }
 
 /// Runs a [`script`] with its output in the file `output`, and fails if it does.
 pub(super) fn measure_script(servers: &[Pid], dir: &Path, mut script: Command) -> Result<Sample> {
-    script
-        .stdin(Stdio::null())
-        .stdout(File::create(dir.join("output"))?);
+    let read = |name: &str| {
+        fs::read_to_string(dir.join(name)).with_context(|| format!("failed to read {name}"))
+    };
+    // Truncating a large file takes time.
+    fs::write(dir.join("output"), "")?;
 
-    let cpu_before = children_cpu_us()?;
-    let mut sample = measure(servers, || {
-        let output = script.output().context("failed to run GNU time")?;
-        let errors = String::from_utf8_lossy(&output.stderr);
-        ensure!(
-            output.status.success(),
-            "{}: {}",
-            output.status,
-            errors.trim()
-        );
+    let sample = measure(servers, || {
+        let status = script
+            .stdin(Stdio::null())
+            .status()
+            .context("failed to run GNU time")?;
+        ensure!(status.success(), "{status}: {}", read("errors")?.trim());
         Ok(())
     })?;
-    sample.cpu_ms += (children_cpu_us()? - cpu_before) as f64 / 1e3;
 
-    let peak_kib: f64 = fs::read_to_string(dir.join(PEAK_FILE))?.trim().parse()?;
-    sample.command_mib = Some(peak_kib / 1024.0);
-    Ok(sample)
-}
-
-/// Returns the CPU time of all child processes that have ended.
-fn children_cpu_us() -> Result<i64> {
-    let usage = getrusage(UsageWho::RUSAGE_CHILDREN)?;
-    Ok((usage.user_time() + usage.system_time()).num_microseconds())
+    let numbers = read("seconds")? + &read("peak-kib")?;
+    let parsed = numbers.split_whitespace().map(str::parse);
+    let [elapsed_s, user_s, system_s, peak_kib] = parsed.collect::<Result<Vec<f64>, _>>()?[..]
+    else {
+        bail!("invalid measurement: {numbers}");
+    };
+    Ok(Sample {
+        ms: elapsed_s * 1e3,
+        cpu_ms: sample.cpu_ms + (user_s + system_s) * 1e3,
+        command_mib: Some(peak_kib / 1024.0),
+        ..sample
+    })
 }

@@ -32,8 +32,8 @@ use self::{
 use crate::{args::Args, server::ServerBinary, side_by_side::WorkDir};
 
 /// A row that changes nothing is repeated until it has taken this long, and its median counts.
-const REPEAT_FOR: Duration = Duration::from_millis(250);
-const RUNS_MAX: usize = 5;
+const REPEAT_FOR: Duration = Duration::from_millis(150);
+const RUNS_MAX: usize = 3;
 
 /// The selected rows of one group, on one server and at one size.
 struct Job<'a> {
