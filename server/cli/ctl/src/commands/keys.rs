@@ -396,7 +396,11 @@ pub(crate) fn show_range(printer: Printer, response: &RangeResponse) -> Result<(
 }
 
 pub(crate) fn simple_range(printer: Printer, response: &RangeResponse) -> Vec<u8> {
-    let mut out = Vec::new();
+    let sizes = response
+        .kvs
+        .iter()
+        .map(|kv| kv.key.len() + kv.value.len() + 2);
+    let mut out = Vec::with_capacity(sizes.sum());
     for kv in &response.kvs {
         printer.key_value(kv, &mut out);
     }

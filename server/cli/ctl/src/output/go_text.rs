@@ -27,9 +27,27 @@ impl NumError {
 
 /// Quotes bytes as `%q` does.
 pub(crate) fn quote(bytes: &[u8]) -> String {
-    let mut quoted = String::from("\"");
+    let mut quoted = String::new();
+    push_quoted(&mut quoted, bytes);
+    quoted
+}
+
+/// Like [`quote`], but appends the result.
+pub(crate) fn push_quoted(quoted: &mut String, bytes: &[u8]) {
+    let is_special = |byte: u8| !matches!(byte, b' '..=b'~') || byte == b'"' || byte == b'\\';
+
+    quoted.push('"');
     for chunk in bytes.utf8_chunks() {
-        for c in chunk.valid().chars() {
+        let mut rest = chunk.valid();
+        loop {
+            let (plain, special) =
+                rest.split_at(rest.bytes().position(is_special).unwrap_or(rest.len()));
+            quoted.push_str(plain);
+            let Some(c) = special.chars().next() else {
+                break;
+            };
+            rest = &special[c.len_utf8()..];
+
             match c {
                 '"' | '\\' => quoted.extend(['\\', c]),
                 '\x07' => quoted.push_str("\\a"),
@@ -39,20 +57,29 @@ pub(crate) fn quote(bytes: &[u8]) -> String {
                 '\r' => quoted.push_str("\\r"),
                 '\t' => quoted.push_str("\\t"),
                 '\x0b' => quoted.push_str("\\v"),
-                ..' ' | '\x7f' => quoted.push_str(&format!("\\x{:02x}", u32::from(c))),
+                ..' ' | '\x7f' => push_byte(quoted, c as u8),
                 // Rust and Go agree on which characters are printable, except for a few marks and spaces.
-                c if c == '\'' || c.escape_debug().len() == 1 => quoted.push(c),
+                c if c.escape_debug().len() == 1 => quoted.push(c),
                 c if u32::from(c) > 0xffff => quoted.push_str(&format!("\\U{:08x}", u32::from(c))),
                 c => quoted.push_str(&format!("\\u{:04x}", u32::from(c))),
             }
         }
         for byte in chunk.invalid() {
-            quoted.push_str(&format!("\\x{byte:02x}"));
+            push_byte(quoted, *byte);
         }
     }
 
     quoted.push('"');
-    quoted
+}
+
+fn push_byte(quoted: &mut String, byte: u8) {
+    quoted.extend(escape_byte(byte).map(char::from));
+}
+
+/// Returns a byte in the form `\x7f`.
+pub(crate) fn escape_byte(byte: u8) -> [u8; 4] {
+    let digit = |number: u8| b"0123456789abcdef"[usize::from(number)];
+    [b'\\', b'x', digit(byte >> 4), digit(byte & 15)]
 }
 
 /// Parses a quoted string at the start of `text`, and returns its value and the remaining text.

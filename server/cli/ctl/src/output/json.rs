@@ -4,51 +4,13 @@
 
 use std::io::{self, Write};
 use std::mem::replace;
-use std::sync::LazyLock;
 
 use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
-use kvorum_proto::descriptor::FILE_DESCRIPTOR_SET;
 use prost::Name;
 use prost::encoding::{WireType, decode_key, decode_varint};
-use prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 
-static MESSAGES: LazyLock<Option<DescriptorPool>> =
-    LazyLock::new(|| DescriptorPool::decode(FILE_DESCRIPTOR_SET).ok());
-
-/// Pairs of protobuf field name and JSON name.
-type Names = &'static [(&'static str, &'static str)];
-
-/// Messages that etcd's Go client converts to its own types. These keep zero values, and the lease types inline the
-/// header fields.
-const CLIENT_TYPES: [(&str, Names); 6] = [
-    (
-        "LeaseGrantResponse",
-        &[("ID", "ID"), ("TTL", "TTL"), ("error", "Error")],
-    ),
-    ("LeaseKeepAliveResponse", &[("ID", "ID"), ("TTL", "TTL")]),
-    (
-        "LeaseTimeToLiveResponse",
-        &[
-            ("ID", "id"),
-            ("TTL", "ttl"),
-            ("grantedTTL", "granted-ttl"),
-            ("keys", "keys"),
-        ],
-    ),
-    ("LeaseLeasesResponse", &[("leases", "leases")]),
-    ("LeaseStatus", &[("ID", "id")]),
-    (
-        "WatchResponse",
-        &[
-            ("header", "Header"),
-            ("events", "Events"),
-            ("compact_revision", "CompactRevision"),
-            ("canceled", "Canceled"),
-            ("created", "Created"),
-        ],
-    ),
-];
+use crate::output::json_layout::{Field, FieldKind, LAYOUTS};
 
 /// Formats a response as JSON.
 pub(crate) fn format_message<M: Name>(message: &M) -> String {
@@ -59,11 +21,8 @@ pub(crate) fn format_message<M: Name>(message: &M) -> String {
 
 /// Writes a response as JSON.
 pub(crate) fn write_message<M: Name>(out: &mut impl Write, message: &M) -> io::Result<()> {
-    let descriptor = MESSAGES
-        .as_ref()
-        .and_then(|pool| pool.get_message_by_name(&M::full_name()));
-    match descriptor {
-        Some(descriptor) => write_object(out, &descriptor, &message.encode_to_vec()),
+    match LAYOUTS.positions.get(&M::full_name()) {
+        Some(layout) => write_object(out, *layout, &message.encode_to_vec()),
         None => out.write_all(b"null"),
     }
 }
@@ -92,10 +51,7 @@ struct WireValue<'a> {
 }
 
 /// Returns the values of a field in an encoded message. etcd's responses have no fixed-width numbers, packed lists or maps.
-fn values<'a>(
-    mut message: &'a [u8],
-    field: &FieldDescriptor,
-) -> impl Iterator<Item = WireValue<'a>> + use<'a> {
+fn values(mut message: &[u8], wanted: u32) -> impl Iterator<Item = WireValue<'_>> {
     let next_field = move || {
         // Decoding past the end would build an error, which takes longer than the rest.
         message.first()?;
@@ -108,98 +64,70 @@ fn values<'a>(
         Some((tag, WireValue { number, bytes }))
     };
 
-    let wanted = field.number();
     std::iter::from_fn(next_field).filter_map(move |(tag, value)| (tag == wanted).then_some(value))
 }
 
-fn write_object(
-    out: &mut impl Write,
-    descriptor: &MessageDescriptor,
-    message: &[u8],
-) -> io::Result<()> {
+fn write_object(out: &mut impl Write, layout: usize, message: &[u8]) -> io::Result<()> {
     out.write_all(b"{")?;
-    let mut separator = "";
-    let Some((name, names)) = CLIENT_TYPES.iter().find(|own| own.0 == descriptor.name()) else {
-        write_set_fields(out, descriptor, message, &mut separator)?;
-        return out.write_all(b"}");
-    };
-
-    if name.starts_with("Lease")
-        && let Some(field) = descriptor.get_field_by_name("header")
-        && let Kind::Message(descriptor) = field.kind()
-        && let Some(header) = values(message, &field).next()
-    {
-        write_set_fields(out, &descriptor, header.bytes, &mut separator)?;
-    }
-    for (field, name) in *names {
-        if let Some(field) = descriptor.get_field_by_name(field) {
-            write!(out, "{}\"{name}\":", replace(&mut separator, ","))?;
-            write_field(out, &field, message)?;
-        }
-    }
+    write_fields(out, layout, message, &mut "")?;
     out.write_all(b"}")
 }
 
-/// Writes all fields that have a value, in the order of the `.proto` file.
-fn write_set_fields(
+fn write_fields(
     out: &mut impl Write,
-    descriptor: &MessageDescriptor,
+    layout: usize,
     message: &[u8],
     separator: &mut &str,
 ) -> io::Result<()> {
-    let is_set = |field: &FieldDescriptor| values(message, field).next().is_some();
-    for field in descriptor.fields().filter(is_set) {
-        out.write_all(replace(separator, ",").as_bytes())?;
+    for field in &LAYOUTS.messages[layout] {
+        let mut values = values(message, field.number);
+        let first = values.next();
 
-        // Go represents a oneof as a field whose object contains the selected variant.
-        let group = field.containing_oneof();
-        if let Some(group) = &group {
-            write!(out, "\"{}\":{{", capitalize(group.name()))?;
-        }
-        write!(out, "\"{}\":", field.name())?;
-        write_field(out, &field, message)?;
-        if group.is_some() {
-            out.write_all(b"}")?;
+        if let FieldKind::Inlined(layout) = field.kind {
+            write_fields(out, layout, first.unwrap_or_default().bytes, separator)?;
+        } else if first.is_some() || field.keeps_zero {
+            out.write_all(replace(separator, ",").as_bytes())?;
+            out.write_all(field.start.as_bytes())?;
+            write_field(out, field, first, values)?;
+            out.write_all(field.end.as_bytes())?;
         }
     }
     Ok(())
 }
 
-fn capitalize(name: &str) -> String {
-    let (first, rest) = name.split_at(name.len().min(1));
-    first.to_uppercase() + rest
-}
-
-fn write_field(out: &mut impl Write, field: &FieldDescriptor, message: &[u8]) -> io::Result<()> {
-    let kind = field.kind();
-    let mut values = values(message, field).peekable();
-    if !field.is_list() {
-        return write_value(out, &kind, values.next().unwrap_or_default());
-    }
-
-    // Go's client passes only this list through unchanged, so it is nil when empty.
-    if values.peek().is_none() && field.name() == "keys" {
-        return out.write_all(b"null");
-    }
+fn write_field<'a>(
+    out: &mut impl Write,
+    field: &Field,
+    first: Option<WireValue<'a>>,
+    others: impl Iterator<Item = WireValue<'a>>,
+) -> io::Result<()> {
+    let Some(empty_list) = field.empty_list else {
+        return write_value(out, field.kind, first.unwrap_or_default());
+    };
+    let Some(first) = first else {
+        return out.write_all(empty_list.as_bytes());
+    };
 
     out.write_all(b"[")?;
-    let mut separator = "";
-    for value in values {
-        out.write_all(replace(&mut separator, ",").as_bytes())?;
-        write_value(out, &kind, value)?;
+    write_value(out, field.kind, first)?;
+    for value in others {
+        out.write_all(b",")?;
+        write_value(out, field.kind, value)?;
     }
     out.write_all(b"]")
 }
 
-fn write_value(out: &mut impl Write, kind: &Kind, value: WireValue<'_>) -> io::Result<()> {
+fn write_value(out: &mut impl Write, kind: FieldKind, value: WireValue<'_>) -> io::Result<()> {
     let WireValue { number, bytes } = value;
     match kind {
-        Kind::Message(descriptor) => write_object(out, descriptor, bytes),
-        Kind::String => out.write_all(format_string(&String::from_utf8_lossy(bytes)).as_bytes()),
-        Kind::Bytes => write!(out, "\"{}\"", Base64Display::new(bytes, &STANDARD)),
-        Kind::Bool => write!(out, "{}", number != 0),
-        Kind::Uint32 | Kind::Uint64 => write!(out, "{number}"),
-        _ => write!(out, "{}", number.cast_signed()),
+        FieldKind::Message(layout) | FieldKind::Inlined(layout) => write_object(out, layout, bytes),
+        FieldKind::String => {
+            out.write_all(format_string(&String::from_utf8_lossy(bytes)).as_bytes())
+        }
+        FieldKind::Bytes => write!(out, "\"{}\"", Base64Display::new(bytes, &STANDARD)),
+        FieldKind::Bool => write!(out, "{}", number != 0),
+        FieldKind::Unsigned => Ok(serde_json::to_writer(out, &number)?),
+        FieldKind::Signed => Ok(serde_json::to_writer(out, &number.cast_signed())?),
     }
 }
 

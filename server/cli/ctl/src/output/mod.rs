@@ -4,5 +4,6 @@
 
 pub(crate) mod go_text;
 pub(crate) mod json;
+mod json_layout;
 pub(crate) mod printer;
 pub(crate) mod table;

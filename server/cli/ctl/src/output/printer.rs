@@ -1,6 +1,6 @@
 //! Prints responses in the `--write-out` formats.
 
-use std::fmt::Display;
+use std::fmt::{Display, Write as _};
 use std::io::{self, BufWriter, IsTerminal as _, Write as _};
 
 use kvorum_proto::etcdserverpb::ResponseHeader;
@@ -9,7 +9,7 @@ use kvorum_types::visible_lines;
 use prost::Name;
 
 use crate::failure::{BAD_FEATURE, Failure};
-use crate::output::go_text::quote;
+use crate::output::go_text::{escape_byte, push_quoted};
 use crate::output::json;
 
 /// Output format.
@@ -78,6 +78,7 @@ impl Printer {
     pub(crate) fn fields(self) -> Fields {
         Fields {
             text: String::new(),
+            prefix: "",
             hex: self.hex,
         }
     }
@@ -103,15 +104,13 @@ impl Printer {
     /// Appends a line with these bytes.
     pub(crate) fn line(self, bytes: &[u8], out: &mut Vec<u8>) {
         if self.hex {
-            out.extend(
-                bytes
-                    .iter()
-                    .flat_map(|byte| format!("\\x{byte:02x}").into_bytes()),
-            )
+            for byte in bytes {
+                out.extend_from_slice(&escape_byte(*byte));
+            }
         } else if self.is_terminal {
             out.extend(visible_lines(bytes).into_bytes())
         } else {
-            out.extend(bytes)
+            out.extend_from_slice(bytes)
         }
         out.push(b'\n');
     }
@@ -134,19 +133,28 @@ fn print_json(message: &impl Name) -> Result<(), Failure> {
 /// Builder for the `fields` format, which has one line per field.
 pub(crate) struct Fields {
     pub(crate) text: String,
+    /// What precedes each name.
+    prefix: &'static str,
     hex: bool,
 }
 
 impl Fields {
     /// Appends a field.
     pub(crate) fn line(mut self, name: &str, value: impl Display) -> Self {
-        self.text += &format!("\"{name}\" : {value}\n");
+        self.push_name(name);
+        writeln!(self.text, "{value}").expect("a string has space");
         self
     }
 
     /// Appends a field with a quoted value.
-    pub(crate) fn quoted(self, name: &str, value: impl AsRef<[u8]>) -> Self {
-        self.line(name, quote(value.as_ref()))
+    pub(crate) fn quoted(mut self, name: &str, value: impl AsRef<[u8]>) -> Self {
+        self.push_name(name);
+        push_quoted(&mut self.text, value.as_ref());
+        self.end()
+    }
+
+    fn push_name(&mut self, name: &str) {
+        self.text.extend(["\"", self.prefix, name, "\" : "]);
     }
 
     /// Appends a member or cluster ID.
@@ -181,13 +189,18 @@ impl Fields {
     }
 
     /// Appends a key-value pair, with `prefix` prepended to the field names.
-    pub(crate) fn key_value(self, prefix: &str, kv: &KeyValue) -> Self {
-        self.quoted(&format!("{prefix}Key"), &kv.key)
-            .line(&format!("{prefix}CreateRevision"), kv.create_revision)
-            .line(&format!("{prefix}ModRevision"), kv.mod_revision)
-            .line(&format!("{prefix}Version"), kv.version)
-            .quoted(&format!("{prefix}Value"), &kv.value)
-            .lease(&format!("{prefix}Lease"), kv.lease)
+    pub(crate) fn key_value(self, prefix: &'static str, kv: &KeyValue) -> Self {
+        let fields = Self { prefix, ..self }
+            .quoted("Key", &kv.key)
+            .line("CreateRevision", kv.create_revision)
+            .line("ModRevision", kv.mod_revision)
+            .line("Version", kv.version)
+            .quoted("Value", &kv.value)
+            .lease("Lease", kv.lease);
+        Self {
+            prefix: "",
+            ..fields
+        }
     }
 
     /// Appends each element of a list.
