@@ -7,3 +7,4 @@ mod files;
 mod jobs;
 mod model;
 mod sources;
+mod stored;

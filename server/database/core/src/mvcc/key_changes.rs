@@ -9,7 +9,29 @@ use super::range::PAGE_KEYS;
 use super::store::MvccStore;
 use crate::types::Revision;
 
+/// What the index knows about a change of a key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ChangeVersions {
+    /// The version that it has replaced or deleted.
+    pub before: Option<Revision>,
+    /// The version that it has written.
+    pub after: Option<Revision>,
+    /// Number of the key's retained changes, up to and including this one.
+    pub changes: usize,
+}
+
 impl MvccStore {
+    /// Returns the versions of `key` before and after the revision `main`.
+    #[must_use]
+    pub fn change_versions(&self, key: &[u8], main: i64) -> ChangeVersions {
+        let versions = |index: &KeyIndex| ChangeVersions {
+            before: index.revision_at(main - 1),
+            after: index.revision_at(main),
+            changes: changes_until(index, main),
+        };
+        self.index.get(key).map(versions).unwrap_or_default()
+    }
+
     /// Returns the latest retained change of `key` up to revision `at`.
     #[must_use]
     pub fn last_change(&self, key: &[u8], at: i64) -> Option<i64> {

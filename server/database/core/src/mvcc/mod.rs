@@ -43,6 +43,7 @@ pub(crate) mod tests;
 pub use flush::{CompactionCursor, FlushPlan};
 pub use index_builder::{IndexBuilder, IndexTooLarge};
 pub use interval::Interval;
+pub use key_changes::ChangeVersions;
 pub use op_counts::OpCounts;
 pub use range::{RangeScan, ReadError};
 pub use read_txn::ReadTxn;

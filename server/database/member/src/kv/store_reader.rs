@@ -5,7 +5,7 @@
 
 use std::ops::Deref;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::backend::{BackendError, Record, RecordReader as _};
 use kvorum_core::mvcc::key_scan::PAGE_KEY_BYTES;
@@ -82,6 +82,34 @@ impl<'a> StoreReader<'a> {
     /// Returns the change at a revision, or `None` if there is none or it was compacted.
     pub fn change(self, revision: Revision) -> Result<Option<Record>, Error> {
         Ok(self.load(|| self.read_batch(&[revision]))?.pop().flatten())
+    }
+
+    /// Returns up to `limit` changes of one transaction, from the revision `first` on. It may return fewer than there are,
+    /// but has the first one if that exists.
+    pub fn changes_from(self, first: Revision, limit: usize) -> Result<Vec<Record>, Error> {
+        let store = &self.handle.shared.store;
+        let read = || {
+            if limit == 1 {
+                return Ok(Vec::from_iter(self.read_batch(&[first])?.pop().flatten()));
+            }
+
+            let recent = store.read().recent_record(first, first);
+            match recent {
+                Some(record) => Ok(vec![record]),
+                None => store
+                    .file()
+                    .scan(first, Revision::last_of(first.main), limit),
+            }
+        };
+
+        request_memory::check()?;
+        request_memory::copy_in(
+            || read().map_err(|error| self.handle.storage_failed(error)),
+            |records| match records {
+                Ok(records) => Ok(copy_together(records)),
+                Err(error) => Err(*error),
+            },
+        )
     }
 
     /// Like [`Self::change`] for each revision, but faster. It reads ahead by one batch.
@@ -229,4 +257,20 @@ impl<'a> StoreReader<'a> {
         self.handle.finish_read(caller, permit, required)?;
         Ok((versions, unread.next().is_some()))
     }
+}
+
+/// Copies records into one allocation.
+fn copy_together(records: &[Record]) -> Vec<Record> {
+    let mut buffer = BytesMut::with_capacity(records.iter().map(Record::stored_len).sum());
+    let mut copy = |bytes: &[u8]| {
+        buffer.extend_from_slice(bytes);
+        buffer.split().freeze()
+    };
+
+    let copies = records.iter().map(|record| Record {
+        kv: copy(&record.kv),
+        stamp: copy(&record.stamp),
+        ..*record
+    });
+    copies.collect()
 }

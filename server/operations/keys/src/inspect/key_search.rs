@@ -233,6 +233,12 @@ impl TextFinder {
 
 fn fold_into(lowercase: &mut Vec<u8>, bytes: &[u8]) {
     lowercase.clear();
+    if bytes.is_ascii() {
+        lowercase.extend_from_slice(bytes);
+        lowercase.make_ascii_lowercase();
+        return;
+    }
+
     for chunk in bytes.utf8_chunks() {
         lowercase.extend_from_slice(fold_case(chunk.valid()).as_bytes());
         lowercase.extend_from_slice(chunk.invalid());

@@ -10,6 +10,7 @@ mod lease_report;
 mod lock_report;
 pub mod prefix_listing;
 mod prefix_usage;
+pub(crate) mod record_cursor;
 mod revision_times;
 pub mod stamps;
 

@@ -11,6 +11,7 @@ use super::checks::{Exclusions, MissingSlash};
 use super::lost_folders::SourceFolders;
 use super::source::{Reader, Scope, Source, SourceKey, StoredKeys, Wanted};
 use crate::bulk::Step;
+use crate::inspect::record_cursor::RecordCursor;
 use crate::store::KeyChange;
 use crate::values::masking::{check_stays_masked, key_mask};
 
@@ -66,6 +67,8 @@ pub(super) struct Comparison<'a> {
     /// An exclusion that matches no key; known once the source has been read.
     unmatched_exclusion: Option<Vec<u8>>,
     missing_slash: Option<MissingSlash>,
+    source_records: RecordCursor,
+    current_records: RecordCursor,
 }
 
 /// What a request allows and leaves out.
@@ -121,6 +124,8 @@ impl<'a> Comparison<'a> {
                 .then(|| StoredKeys::new(scope.clone(), revision)),
             keep_hidden: options.keep_hidden,
             is_source_read: false,
+            source_records: RecordCursor::default(),
+            current_records: RecordCursor::default(),
             reader,
             source,
             scope,
@@ -168,7 +173,12 @@ impl<'a> Comparison<'a> {
     /// Returns the next key of the source, and after those, the next current key that the source lacks.
     async fn next_key(&mut self) -> Result<Option<SourceKey>, AdminError> {
         if !self.is_source_read {
-            let next = self.source.next(&self.reader, &self.scope, self.revision);
+            let next = self.source.next(
+                &self.reader,
+                &mut self.source_records,
+                &self.scope,
+                self.revision,
+            );
             if let Some(key) = next.await? {
                 if self.prunable.is_some() {
                     self.source_folders.add(key.name());
@@ -201,7 +211,7 @@ impl<'a> Comparison<'a> {
     }
 
     async fn compare(&mut self, wanted: Wanted) -> Result<Compared, AdminError> {
-        let current = self.reader.get(&wanted.key, self.revision).await?;
+        let current = self.current(&wanted.key).await?;
         if wanted.is_leased {
             let origin = wanted.origin.map(|(origin, _)| origin);
             return Ok(Compared::Leased(origin.unwrap_or(wanted.key)));
@@ -264,8 +274,14 @@ impl<'a> Comparison<'a> {
         })))
     }
 
-    async fn remove(&self, key: Vec<u8>) -> Result<Compared, AdminError> {
-        Ok(match self.reader.get(&key, self.revision).await? {
+    async fn current(&mut self, key: &[u8]) -> Result<Option<KeyValue>, AdminError> {
+        self.reader
+            .get(&mut self.current_records, key, self.revision)
+            .await
+    }
+
+    async fn remove(&mut self, key: Vec<u8>) -> Result<Compared, AdminError> {
+        Ok(match self.current(&key).await? {
             None => Compared::Unchanged,
             Some(current) if current.lease != 0 => Compared::Leased(key),
             Some(current) => Compared::Different(Box::new(Difference {

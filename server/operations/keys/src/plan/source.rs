@@ -9,6 +9,7 @@ use kvorum_proto::mvccpb::KeyValue;
 
 use super::file::KeyFile;
 use crate::inspect::changes::KeySpan;
+use crate::inspect::record_cursor::RecordCursor;
 use crate::store::KeyStore;
 use crate::store::key_range::KeyInterval;
 use crate::store::open_backups::OpenView;
@@ -50,8 +51,13 @@ impl Reader {
         store.check_read(&store.current(self.auth_info.clone()), &scope.interval())
     }
 
-    pub(super) async fn get(&self, key: &[u8], at: i64) -> Result<Option<KeyValue>, AdminError> {
-        let read = self.store.get(self.auth_info.clone(), key.to_vec(), at);
+    pub(super) async fn get(
+        &self,
+        cursor: &mut RecordCursor,
+        key: &[u8],
+        at: i64,
+    ) -> Result<Option<KeyValue>, AdminError> {
+        let read = self.store.get_next(cursor, self.auth_info.clone(), key, at);
         Ok(read.await?.found)
     }
 
@@ -275,6 +281,7 @@ impl Source<'_> {
     pub(super) async fn next(
         &mut self,
         reader: &Reader,
+        cursor: &mut RecordCursor,
         scope: &Scope,
         revision: i64,
     ) -> Result<Option<SourceKey>, AdminError> {
@@ -292,14 +299,14 @@ impl Source<'_> {
                     return Ok(Some(SourceKey::Untouched { key, is_leased }));
                 }
 
-                let kv = reader.get(&key, keys.revision).await?;
+                let kv = reader.get(cursor, &key, keys.revision).await?;
                 Some(Wanted::stored(key, &kv.ok_or(Error::Compacted)?))
             }
             Self::Entry(keys) => {
                 let Some((key, span)) = keys.next() else {
                     return Ok(None);
                 };
-                match reader.get(&key, span.first - 1).await? {
+                match reader.get(cursor, &key, span.first - 1).await? {
                     Some(kv) => Some(Wanted::stored(key, &kv)),
                     None => return Ok(Some(SourceKey::Unwanted(key))),
                 }
@@ -317,7 +324,10 @@ impl Source<'_> {
                     return Ok(None);
                 };
 
-                let kv = reader.get(&key, revision).await?.ok_or(Error::Compacted)?;
+                let kv = reader
+                    .get(cursor, &key, revision)
+                    .await?
+                    .ok_or(Error::Compacted)?;
                 let name = [&scope.key, &key[from.scope.key.len()..]].concat();
                 Some(Wanted {
                     version: None,

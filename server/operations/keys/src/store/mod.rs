@@ -31,6 +31,7 @@ use kvorum_types::Timestamp;
 use crate::inspect::changes::{EntryKeys, EntryRevisions};
 use crate::inspect::key_search::{KeySearchRequest, KeySearchResult};
 use crate::inspect::prefix_listing::{KeyListing, KeyListingEntry, yield_after};
+use crate::inspect::record_cursor::RecordCursor;
 use crate::inspect::{Inspector, RevisionAtTime};
 use crate::text::named_count;
 use bulk_status::BulkChanges;
@@ -397,17 +398,33 @@ impl KeyStore {
         key: Vec<u8>,
         revision: i64,
     ) -> Result<KeyAt, AdminError> {
+        self.get_next(&mut RecordCursor::default(), auth_info, &key, revision)
+            .await
+    }
+
+    /// Like [`Self::get`], for one of many keys.
+    pub(crate) async fn get_next(
+        &self,
+        cursor: &mut RecordCursor,
+        auth_info: AuthInfo,
+        key: &[u8],
+        revision: i64,
+    ) -> Result<KeyAt, AdminError> {
         let store = self.member.store();
         store.reserve_memory().await?;
 
         let auth_info = self.current(auth_info);
-        let required = || vec![RequiredPermission::read(&key, &[])];
+        let required = || vec![RequiredPermission::read(key, &[])];
         let permit = self.member.begin_read(&auth_info, required)?;
         let (at, current_revision, stored) = store.look_up(|index| {
             let at = readable_revision(index, revision)?;
-            Ok::<_, Error>((at, index.current(), index.revision_at(&key, at)))
+            Ok::<_, Error>((at, index.current(), index.revision_at(key, at)))
         })?;
-        let found = store.pairs_at(at, stored.as_slice()).next().transpose()?;
+        let read = |stored| {
+            let record = cursor.change(store, stored)?;
+            store.decode_pair(record.ok_or_else(|| store.missing_record(at))?.kv)
+        };
+        let found = stored.map(read).transpose()?;
         self.member.finish_read(&auth_info, permit, required)?;
 
         yield_after(found.as_ref().map_or(0, |kv| kv.value.len())).await;

@@ -33,7 +33,7 @@ pub(super) struct BusyKey {
 impl BusyKey {
     /// Returns the key of a change, if it was busy until then.
     pub(super) fn at(change: &Change, examiner: &mut Examiner<'_>) -> Result<Option<Self>, Error> {
-        let Change { revision, key } = change;
+        let Change { revision, key, .. } = change;
         let Some(interval_ms) = interval_ms(change, examiner)? else {
             return Ok(None);
         };
@@ -45,10 +45,7 @@ impl BusyKey {
             let sample = store.look_up(|index| index.earlier_change(key, *revision, distance));
             if let Some(revision) = sample {
                 is_rewritten |= examiner
-                    .examine(Change {
-                        revision,
-                        key: key.clone(),
-                    })?
+                    .examine(Change::new(store, revision, key.clone()))?
                     .kind
                     == Kind::Rewrite;
             }
@@ -96,6 +93,9 @@ fn interval_ms(change: &Change, examiner: &mut Examiner<'_>) -> Result<Option<u6
     let store = examiner.inspector.store();
 
     for (writes, interval_max_ms) in RATES {
+        if change.versions.changes < writes {
+            break;
+        }
         let Some(first) =
             store.look_up(|index| index.earlier_change(&change.key, change.revision, writes - 1))
         else {
@@ -142,10 +142,8 @@ pub(super) fn examine(
             continue;
         };
 
-        let change = examiner.examine(Change {
-            revision,
-            key: busy.key.clone(),
-        })?;
+        let store = examiner.inspector.store();
+        let change = examiner.examine(Change::new(store, revision, busy.key.clone()))?;
         if change.kind == Kind::Rewrite || busy.folds(&change) && !busy.has_folded {
             busy.row.author = change.origin.author.clone();
         }
@@ -162,7 +160,6 @@ pub(super) fn examine(
             }
         }
 
-        let store = examiner.inspector.store();
         busy.row.unexamined_until =
             store.look_up(|index| index.last_change(&busy.key, revision - 1));
         queue.push_back(busy);

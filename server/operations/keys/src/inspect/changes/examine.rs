@@ -11,6 +11,7 @@ use kvorum_member::request_memory;
 use super::entry::{KeySpan, Origin};
 use super::walk::Change;
 use crate::inspect::Inspector;
+use crate::inspect::record_cursor::RecordCursor;
 
 /// Number of steps that a request may take, however slow they are.
 const STEPS_MIN: usize = 2000;
@@ -75,6 +76,10 @@ pub(super) struct Examiner<'a> {
     ceiling_bytes: usize,
     /// The origin that was read last. All changes of a transaction share it.
     origin: Option<Origin>,
+    /// The same for the version that a change has replaced.
+    previous_origin: Option<Origin>,
+    records: RecordCursor,
+    previous_records: RecordCursor,
 }
 
 impl<'a> Examiner<'a> {
@@ -87,6 +92,9 @@ impl<'a> Examiner<'a> {
             start_bytes: 0,
             ceiling_bytes: request_memory::ceiling_bytes(),
             origin: None,
+            previous_origin: None,
+            records: RecordCursor::default(),
+            previous_records: RecordCursor::default(),
         }
     }
 
@@ -103,19 +111,26 @@ impl<'a> Examiner<'a> {
             && !budget.is_spent(self.steps, self.started)
     }
 
-    pub(super) fn examine(&mut self, Change { revision, key }: Change) -> Result<Examined, Error> {
+    pub(super) fn examine(&mut self, change: Change) -> Result<Examined, Error> {
+        let Change {
+            revision,
+            key,
+            versions,
+            record,
+        } = change;
         let store = self.inspector.store();
-        let [before, after] =
-            [revision - 1, revision].map(|at| store.look_up(|index| index.revision_at(&key, at)));
         let span = KeySpan {
             first: revision,
             last: revision,
-            existed: before.is_some(),
-            exists: after.is_some(),
+            existed: versions.before.is_some(),
+            exists: versions.after.is_some(),
         };
+        if let Some(record) = &record {
+            origin_of(record, &mut self.origin);
+        }
 
-        let records = match before.zip(after) {
-            Some((before, after)) => self.read(before)?.zip(self.read(after)?),
+        let records = match versions.before.zip(versions.after) {
+            Some((before, after)) => self.read_update(before, after, record)?,
             None => None,
         };
         let Some((before, after)) = records else {
@@ -127,8 +142,8 @@ impl<'a> Examiner<'a> {
             });
         };
 
-        let [previous, origin] = [&before, &after]
-            .map(|record| Origin::new(record.revision.main, stamp::decode(&record.stamp).as_ref()));
+        let previous = origin_of(&before, &mut self.previous_origin);
+        let origin = origin_of(&after, &mut self.origin).clone();
         let pause_ms = previous
             .unix_ms
             .zip(origin.unix_ms)
@@ -155,12 +170,28 @@ impl<'a> Examiner<'a> {
         })
     }
 
+    /// Returns the records of two versions, unless one has just been compacted. `known` may be that of the later one.
+    fn read_update(
+        &mut self,
+        before: Revision,
+        after: Revision,
+        known: Option<Record>,
+    ) -> Result<Option<(Record, Record)>, Error> {
+        let store = self.inspector.store();
+        let before = self.previous_records.change(store, before)?;
+        let after = match known.filter(|record| record.revision == after) {
+            Some(record) => Some(record),
+            None => self.records.change(store, after)?,
+        };
+
+        self.steps += steps_of(before.as_ref()) + steps_of(after.as_ref());
+        Ok(before.zip(after))
+    }
+
     /// Returns a record, or `None` if there is none or it has just been compacted.
     pub(super) fn read(&mut self, revision: Revision) -> Result<Option<Record>, Error> {
-        let record = self.inspector.store().change(revision)?;
-        self.steps += record
-            .as_ref()
-            .map_or(0, |record| record.kv.len() / STEP_BYTES);
+        let record = self.records.change(self.inspector.store(), revision)?;
+        self.steps += steps_of(record.as_ref());
         Ok(record)
     }
 
@@ -171,4 +202,15 @@ impl<'a> Examiner<'a> {
         };
         Ok(self.origin.insert(origin).clone())
     }
+}
+
+fn steps_of(record: Option<&Record>) -> usize {
+    record.map_or(0, |record| record.kv.len() / STEP_BYTES)
+}
+
+/// Returns the origin of a record, and keeps it in `latest` for the other records of its transaction.
+fn origin_of<'a>(record: &Record, latest: &'a mut Option<Origin>) -> &'a Origin {
+    let main = record.revision.main;
+    latest.take_if(|origin| origin.revision != main);
+    latest.get_or_insert_with(|| Origin::new(main, stamp::decode(&record.stamp).as_ref()))
 }

@@ -43,9 +43,9 @@ pub struct ChangesRequest {
 }
 
 impl ChangesRequest {
-    fn selects(&self, change: &Examined) -> bool {
+    fn selects(&self, origin: &Origin) -> bool {
         let wanted = self.author.as_deref();
-        wanted.is_none_or(|wanted| wanted == change.origin.author.name())
+        wanted.is_none_or(|wanted| wanted == origin.author.name())
     }
 }
 
@@ -85,8 +85,12 @@ impl Page {
                 continue;
             }
 
+            if request.author.is_some() && !request.selects(&examiner.origin(revision)?) {
+                continue;
+            }
+
             let change = examiner.examine(found)?;
-            if change.kind == Kind::Rewrite || !request.selects(&change) {
+            if change.kind == Kind::Rewrite {
                 continue;
             }
 
@@ -171,7 +175,7 @@ impl Inspector {
             .as_ref()
             .map_or(oldest, |unread| unread.revision);
         let of_busy_keys = busy::examine(&mut page.busy, floor, &mut examiner, |change| {
-            request.selects(change)
+            request.selects(&change.origin)
         })?;
         page.merge(of_busy_keys, request.limit);
 
@@ -226,9 +230,7 @@ impl Inspector {
     ) -> Result<ChangeCheck, Error> {
         let (revision, _) = self.history_bounds();
         let is_hidden = |change: &Change| {
-            let store = self.store();
-            let exists = |at| store.look_up(|index| index.revision_at(&change.key, at).is_some());
-            let is_update = exists(change.revision - 1) && exists(change.revision);
+            let is_update = change.versions.before.is_some() && change.versions.after.is_some();
             is_shallow && is_update && change.key[prefix.len()..].contains(&b'/')
         };
 
