@@ -9,11 +9,28 @@ use super::step::Step;
 use crate::store::KeyChange;
 use crate::text::quote;
 
+/// The steps of one transaction.
+#[derive(Default)]
+pub(crate) struct Transaction {
+    steps: Vec<Step>,
+    size: TxnSize,
+}
+
+impl Transaction {
+    /// Adds a step. If that does not fit, it starts the next transaction, and the full one is returned.
+    pub(crate) fn push(&mut self, step: Step, limit: TxnSize) -> Option<Self> {
+        let is_full = !self.steps.is_empty() && !(self.size + step.size()).fits(limit);
+        let full = is_full.then(|| std::mem::take(self));
+
+        self.size = self.size + step.size();
+        self.steps.push(step);
+        full
+    }
+}
+
 /// Writes steps in as few transactions as possible. No key is written that was modified since it was read.
 pub(crate) struct Batch<'a> {
     permit: &'a BulkPermit,
-    steps: Vec<Step>,
-    size: TxnSize,
     /// True while one modified key would reject all steps.
     is_atomic: bool,
     /// Number of steps whose keys were modified.
@@ -26,42 +43,26 @@ impl<'a> Batch<'a> {
     pub(crate) fn new(permit: &'a BulkPermit) -> Self {
         Self {
             permit,
-            steps: Vec::new(),
-            size: TxnSize::default(),
             is_atomic: true,
             conflicts: 0,
         }
     }
 
-    pub(super) fn skipping_conflicts(permit: &'a BulkPermit) -> Self {
-        Self {
-            is_atomic: false,
-            ..Self::new(permit)
-        }
-    }
-
-    /// Adds a step, after applying the earlier ones if it does not fit into their transaction.
+    /// Applies one of several transactions, unless a stop was requested.
     ///
     /// # Errors
     /// Returns an error if the store is unavailable, a write is rejected, or the user's session has ended.
-    pub(crate) async fn add(&mut self, step: Step) -> Result<(), AdminError> {
-        let limit = self.permit.store.txn_limit();
-        if !self.steps.is_empty() && !(self.size + step.size()).fits(limit) {
-            self.is_atomic = false;
-            self.apply().await?;
-        }
-
-        self.size = self.size + step.size();
-        self.steps.push(step);
-        Ok(())
+    pub(crate) async fn apply_part(&mut self, part: Transaction) -> Result<(), AdminError> {
+        self.is_atomic = false;
+        self.apply(part).await
     }
 
-    /// Applies the remaining steps, unless a stop was requested.
+    /// Applies the last transaction, unless a stop was requested.
     ///
     /// # Errors
-    /// Returns the errors of [`Self::add`], and one if any key was modified.
-    pub(crate) async fn finish(mut self) -> Result<(), AdminError> {
-        self.apply().await?;
+    /// Returns the errors of [`Self::apply_part`], and one if any key was modified.
+    pub(crate) async fn finish(mut self, last: Transaction) -> Result<(), AdminError> {
+        self.apply(last).await?;
 
         let Some(first) = self.permit.status().conflicts.into_iter().next() else {
             return Ok(());
@@ -80,9 +81,7 @@ impl<'a> Batch<'a> {
         )))
     }
 
-    pub(super) async fn apply(&mut self) -> Result<(), AdminError> {
-        let steps = std::mem::take(&mut self.steps);
-        self.size = TxnSize::default();
+    async fn apply(&mut self, Transaction { steps, .. }: Transaction) -> Result<(), AdminError> {
         if steps.is_empty() || !self.permit.should_continue()? || self.write(&steps).await? {
             return Ok(());
         }

@@ -16,7 +16,7 @@ use kvorum_proto::kvorumpb::AuditEvent;
 use crate::store::input::decode_bytes;
 use crate::store::{KeyChange, KeyStore, ListedKey, listed_keys};
 use crate::text::quote;
-pub(crate) use batch::Batch;
+pub(crate) use batch::{Batch, Transaction};
 pub(crate) use permit::BulkPermit;
 pub use permit::Requester;
 use permit::audit_operation;
@@ -117,7 +117,8 @@ async fn delete_keys(
     prefix: &[u8],
     seen: i64,
 ) -> Result<(), AdminError> {
-    let mut batch = Batch::skipping_conflicts(permit);
+    let mut batch = Batch::new(permit);
+    let mut pending = Transaction::default();
     let mut next = Some(Vec::new());
     while let Some(from) = next
         && permit.should_continue()?
@@ -145,10 +146,12 @@ async fn delete_keys(
                 value: None,
                 expected_revision: kv.mod_revision,
             };
-            batch.add(change.into()).await?;
+            if let Some(full) = pending.push(change.into(), store.txn_limit()) {
+                batch.apply_part(full).await?;
+            }
         }
         permit.update(|change| change.done += listed);
     }
 
-    batch.apply().await
+    batch.apply_part(pending).await
 }

@@ -33,6 +33,8 @@ struct StagedStep {
     changes: Vec<StagedChange>,
 }
 
+pub(super) type StoredSteps = Box<dyn Iterator<Item = Result<Step, AdminError>> + Send>;
+
 pub(super) struct StagedSteps {
     file: BufWriter<SpooledTempFile>,
     count: usize,
@@ -77,15 +79,15 @@ impl StagedSteps {
     }
 
     /// Returns the steps in their order.
-    pub(super) fn into_steps(
-        self,
-    ) -> Result<impl Iterator<Item = Result<Step, AdminError>>, AdminError> {
+    pub(super) fn into_steps(self) -> Result<StoredSteps, AdminError> {
         let file = self.file.into_inner();
         let mut file = file.map_err(|error| failed(error.into_error()))?;
         file.rewind().map_err(failed)?;
 
         let mut file = BufReader::new(file);
-        Ok((0..self.count).map(move |_| read_step(&mut file).map_err(failed)))
+        Ok(Box::new(
+            (0..self.count).map(move |_| read_step(&mut file).map_err(failed)),
+        ))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use futures_util::future;
 use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::plan::PlanAction;
 use kvorum_member::{AdminError, Error};
@@ -9,8 +10,8 @@ use kvorum_member::{AdminError, Error};
 use super::checks::Capacity;
 use super::compare::{Compared, Comparison, Difference};
 use super::source::Source;
-use super::staged::StagedSteps;
-use crate::bulk::{Batch, BulkPermit, Step};
+use super::staged::{StagedSteps, StoredSteps};
+use crate::bulk::{Batch, BulkPermit, Step, Transaction};
 
 /// Modification revision that no key has, so that a comparison with it fails.
 const NO_REVISION: i64 = -1;
@@ -29,19 +30,8 @@ impl Writer {
         permit: &BulkPermit,
     ) -> Result<(), AdminError> {
         let staged = self.stage(comparison, permit).await.map_err(explain)?;
-
-        let mut batch = Batch::new(permit);
-        for step in staged.into_steps()? {
-            if permit.is_stopping() {
-                break;
-            }
-
-            // The user may have lost the right to read these values since.
-            let source = comparison.source.copied().unwrap_or(&comparison.scope);
-            comparison.reader.check_read(source)?;
-            batch.add(guard(step?, comparison)).await?;
-        }
-        batch.finish().await
+        self.write_all(Some(staged.into_steps()?), comparison, permit)
+            .await
     }
 
     async fn stage(
@@ -68,19 +58,66 @@ impl Writer {
         comparison: &mut Comparison<'_>,
         permit: &BulkPermit,
     ) -> Result<(), AdminError> {
-        self.write_all(comparison, permit).await.map_err(explain)
+        self.write_all(None, comparison, permit)
+            .await
+            .map_err(explain)
     }
 
+    /// Writes the staged steps, or else those of the comparison. Transactions are applied one at a time, so that they keep
+    /// their order, but each is prepared while the one before it is being committed.
     async fn write_all(
         &self,
+        mut staged: Option<StoredSteps>,
         comparison: &mut Comparison<'_>,
         permit: &BulkPermit,
     ) -> Result<(), AdminError> {
         let mut batch = Batch::new(permit);
-        while let Some(difference) = self.next_difference(comparison, permit).await? {
-            batch.add(guard(difference.step, comparison)).await?;
+        let mut pending = Transaction::default();
+
+        let mut next = self
+            .fill(&mut pending, &mut staged, comparison, permit)
+            .await?;
+        while let Some(full) = next {
+            // An error must not drop the write, whose result would then be unknown.
+            let filling = self.fill(&mut pending, &mut staged, comparison, permit);
+            let (applied, filled) = future::join(batch.apply_part(full), filling).await;
+            next = applied.and(filled)?;
         }
-        batch.finish().await
+        batch.finish(pending).await
+    }
+
+    /// Adds steps until a transaction is full, and returns that. Returns `None` after the last step, or a stop.
+    async fn fill(
+        &self,
+        pending: &mut Transaction,
+        staged: &mut Option<StoredSteps>,
+        comparison: &mut Comparison<'_>,
+        permit: &BulkPermit,
+    ) -> Result<Option<Transaction>, AdminError> {
+        let limit = comparison.reader.store.txn_limit();
+
+        loop {
+            let step = match staged {
+                Some(_) if permit.is_stopping() => None,
+                Some(steps) => {
+                    // The user may have lost the right to read these values since.
+                    let source = comparison.source.copied().unwrap_or(&comparison.scope);
+                    comparison.reader.check_read(source)?;
+                    steps.next().transpose()?
+                }
+                None => {
+                    let difference = self.next_difference(comparison, permit).await?;
+                    difference.map(|difference| difference.step)
+                }
+            };
+
+            let Some(step) = step else {
+                return Ok(None);
+            };
+            if let Some(full) = pending.push(guard(step, comparison), limit) {
+                return Ok(Some(full));
+            }
+        }
     }
 
     /// Returns the next difference to write, and counts the keys before it. Returns `None` after a stop.
