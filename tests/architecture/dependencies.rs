@@ -84,7 +84,13 @@ const RULES: &[Rule] = &[
     Rule {
         krate: "kvorum-key-files",
         workspace: &["kvorum-admin-api"],
-        only: Some(&["saphyr-parser", "serde", "serde_json", "thiserror"]),
+        only: Some(&[
+            "memchr",
+            "saphyr-parser",
+            "serde",
+            "serde_json",
+            "thiserror",
+        ]),
         deny_direct: &[],
         deny_transitive: &[],
     },

@@ -2,12 +2,12 @@
 
 use std::slice;
 
-use kvorum_key_files::line::{FileLine, is_blank};
+use kvorum_key_files::line::{ExportMarks, FileLine, is_blank};
 use kvorum_key_files::syntax::Syntax;
-use kvorum_key_files::{Import, yaml};
+use kvorum_key_files::{FileError, Import, yaml};
 
 pub(crate) fn run(bytes: &[u8]) {
-    import(bytes);
+    drop(import(bytes));
 
     if let Some(syntax) = Syntax::of_value(bytes) {
         assert_eq!(syntax.check(bytes), Ok(()));
@@ -25,21 +25,14 @@ pub(crate) fn run(bytes: &[u8]) {
     }
 }
 
-/// If a member can read the upload as lines, it must find the keys that the client has previewed.
-fn import(file: &[u8]) {
-    let Ok(import) = Import::read(file) else {
-        return;
-    };
-    drop(import.warnings());
+/// Returns the keys that a member reads from the upload of a file. It must be able to read each line.
+fn import(mut file: &[u8]) -> Result<Vec<FileLine>, FileError> {
+    let mut upload = Vec::new();
+    kvorum_key_files::read(&mut file, &mut Import::new(&mut upload))?;
 
-    let lines = import.upload.split(|byte| *byte == b'\n');
-    let uploaded: Option<Vec<_>> = lines
-        .filter(|line| !is_blank(line))
-        .map(|line| Some(FileLine::parse(line)?.line))
-        .collect();
-    if let Some(uploaded) = uploaded {
-        assert_eq!(uploaded, import.entries);
-    }
+    let lines = upload.split(|byte| *byte == b'\n');
+    let parse = |line| FileLine::parse(line).expect("a member reads it").line;
+    Ok(lines.filter(|line| !is_blank(line)).map(parse).collect())
 }
 
 /// Each format must give back the exact bytes.
@@ -47,8 +40,12 @@ fn export(line: &FileLine) {
     let as_yaml =
         |is_multiline| [yaml::START, &yaml::entry(line, is_multiline), yaml::END].concat();
 
-    for file in [line.to_json(), as_yaml(false), as_yaml(true)] {
-        let imported = Import::read(file.as_bytes()).map(|import| import.entries);
+    for file in [
+        line.to_json(ExportMarks::default()),
+        as_yaml(false),
+        as_yaml(true),
+    ] {
+        let imported = import(file.as_bytes());
         assert_eq!(imported.as_deref(), Ok(slice::from_ref(line)), "{file:?}");
     }
 }

@@ -100,7 +100,7 @@ fn link_does_not_unmask_a_file() {
 fn decodes_a_map_but_stores_a_file_exactly() {
     let dir = TestDir::new("import-encodings");
     let member = Member::plain(&dir).started();
-    // It is longer than the start that is checked first.
+    // It is longer than the pieces in which a file is read.
     let value = "ä😀".repeat(20_000);
     member.run_ok(&["put", "/big", &value]);
     member.run_ok(&["put", "/lines", "a\nb\n"]);
@@ -158,14 +158,69 @@ fn exports_of_other_tools_import_after_the_printed_conversion() {
 }
 
 #[test]
+fn large_file_imports_only_if_its_end_is_valid() {
+    let dir = TestDir::new("import-large");
+    let member = Member::plain(&dir).started();
+
+    // One line that is longer than any entry may be.
+    let padding = " ".repeat(1 << 20);
+    let entries = (0..33).map(|number| format!(r#""/{number}": "{number}",{padding}"#));
+    let entries = String::from_iter(entries);
+
+    write(&dir, "map.json", format!(r#"{{{entries}"/0": "again"}}"#));
+    let error = run(&member, "keys import map.json").expect_err("a key is repeated");
+    assert!(error.contains("/0 is repeated"), "{error}");
+    assert_eq!(names(&member), "");
+
+    write(&dir, "map.json", format!(r#"{{{entries}"/last": ""}}"#));
+    let result = run(&member, "keys import map.json").expect("imports");
+    assert!(result.contains("34 new"), "{result}");
+}
+
+#[test]
+fn export_of_a_value_above_the_default_limit_imports() {
+    let dir = TestDir::new("import-large-value");
+    let member = Member::plain(&dir)
+        .flag("--max-request-bytes=4194304")
+        .started();
+    write(
+        &dir,
+        "map.json",
+        format!(r#"{{"/a": "{}\n"}}"#, "a".repeat(3_500_000)),
+    );
+    run(&member, "keys import map.json").expect("imports");
+
+    write(&dir, "export", member.run_ok(&["keys", "export", "--json"]));
+    let result = run(&member, "keys import export").expect("imports");
+    assert!(result.contains("1 unchanged"), "{result}");
+}
+
+#[test]
 fn rejects_endless_file() {
     let member = Member::plain(&TestDir::new("import-endless"));
+    let valid = String::from_iter((0..10_000).map(|number| format!("/{number}: value\n")));
 
     for (start, repeated, problem, mib_max) in [
         ("", "\0", "not text", 1),
         ("", "17,till,2.50\n", "one map", 1),
         ("{\"items\": [", "{},", "nested", 1),
-        ("/a: ", "b", "line 1 is longer", 34),
+        ("/a: ", "b", "line 1: a key with its value is longer", 34),
+        (
+            "{\"/a\": \"",
+            "b",
+            "line 1: a key with its value is longer",
+            34,
+        ),
+        (
+            "/a: |\n",
+            "  bbbbbbbbbbbbbbbbbbbbbbbbbbbbb\n",
+            "line 1: a key with its value is longer",
+            34,
+        ),
+        (&valid, "\0", "line 10001: this is not text", 1),
+        (&valid, "17,till,2.50\n", "line 1000", 1),
+        (&format!("{valid}["), "17,", "nested", 1),
+        (&valid, "/0: again\n", "repeated from line 1", 1),
     ] {
         let mut command = member.cli(&["keys", "import", "-"]);
         command.stdin(Stdio::piped()).stderr(Stdio::piped());

@@ -40,7 +40,7 @@ mod generated {
 
 pub use client::endpoint::Endpoint;
 pub use client::error::{CallError, ConnectError, TlsConfigError};
-pub use client::http::HttpConnection;
+pub use client::http::{HttpBody, HttpConnection};
 pub use cobra::{like_cobra, subcommands_first};
 pub use commands::dispatch::{command, run};
 pub use commands::endpoints::print_status;

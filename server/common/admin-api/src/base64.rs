@@ -19,10 +19,6 @@ pub fn encode_url(bytes: &[u8]) -> String {
 #[must_use]
 pub fn decode(text: &str) -> Option<Vec<u8>> {
     let unpadded = text.trim_end_matches('=');
-    let engine = if unpadded.contains(['-', '_']) {
-        URL_SAFE_NO_PAD
-    } else {
-        STANDARD_NO_PAD
-    };
-    engine.decode(unpadded).ok()
+    let standard = STANDARD_NO_PAD.decode(unpadded);
+    standard.or_else(|_| URL_SAFE_NO_PAD.decode(unpadded)).ok()
 }

@@ -1,232 +1,185 @@
-//! Prepares a file for its upload.
+//! Prepares keys for their upload.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
+use std::hash::BuildHasher as _;
+use std::io::{self, Write};
 
-use kvorum_admin_api::display::{escaped, name_keys};
-use serde::Deserialize;
-use serde::de::IgnoredAny;
+use kvorum_admin_api::changes::common_folder;
+use kvorum_admin_api::display::escaped;
+use kvorum_admin_api::format;
 
-use crate::line::{FileLine, JsonLine, ParsedLine, is_blank};
+use crate::line::FileLine;
 use crate::syntax::Syntax;
-use crate::{FileError, map, other_tools, yaml};
+use crate::{FileError, yaml};
 
-/// What a command appends to an export that has failed. It is valid YAML, so it also survives other tools.
-pub const FAILED_EXPORT: &str = "\nINCOMPLETE: the export failed here\n";
+/// Number of files that do not parse of which each has its own warning.
+const NAMED_FILES: u64 = 100;
+/// Number of keys that are remembered, to find repeated ones. Later keys are known to be new only if they are sorted.
+const REMEMBERED_KEYS_MAX: usize = 3_000_000;
 
-const INCOMPLETE: &str = "the export failed or was cut off; export the keys again";
-const CUT_OFF: &str = "the export was cut off here, so it may lack keys";
-const UNENCODED: &str = r#""key" and "value" must be base64. Write text as a map, such as {"/app/log": "info"}; for a binary key, add "binary": true"#;
-const NOT_A_KEY: &str = r#"expected one JSON object with "key" and "value", like the first line"#;
-
-/// Number of keys that a warning names.
-const NAMED_KEYS: usize = 100;
-
-/// The keys of an import.
-#[derive(Debug)]
-pub struct Import {
-    /// The keys in the order of the source.
-    pub entries: Vec<FileLine>,
-    /// The same in a format that a member reads.
-    pub upload: Vec<u8>,
-    doubt: Option<FileError>,
-    /// Keys that an export has turned into comments, because they had a lease.
-    leased: Vec<Vec<u8>>,
+/// Writes the keys of an import in a format that a member reads, and keeps none of their values.
+pub struct Import<'a> {
+    upload: &'a mut dyn Write,
+    /// Number of lines in the upload.
+    lines: usize,
+    buffer: Vec<u8>,
+    /// The line of each key in its file, by a random hash of the key. At worst, a collision rejects a valid file once.
+    first_lines: HashMap<u64, usize>,
+    pub(crate) remembered_max: usize,
+    /// The lowest and the highest key.
+    ends: Option<(Vec<u8>, Vec<u8>)>,
+    warnings: Vec<String>,
+    invalid_files: u64,
 }
 
-/// Output of `etcdctl get -w json`.
-#[derive(Deserialize)]
-struct RangeResponse {
-    header: Option<BTreeMap<String, IgnoredAny>>,
-    kvs: Option<Vec<JsonLine>>,
-}
-
-impl Import {
-    /// Creates the import of these keys.
-    #[must_use]
-    pub fn new(entries: Vec<FileLine>) -> Self {
+impl<'a> Import<'a> {
+    pub fn new(upload: &'a mut dyn Write) -> Self {
         Self {
-            upload: String::from_iter(entries.iter().map(FileLine::to_json)).into_bytes(),
-            entries,
-            doubt: None,
-            leased: Vec::new(),
+            upload,
+            lines: 0,
+            buffer: Vec::new(),
+            first_lines: HashMap::new(),
+            remembered_max: REMEMBERED_KEYS_MAX,
+            ends: None,
+            warnings: Vec::new(),
+            invalid_files: 0,
         }
     }
 
-    /// Reads a flat map in YAML or JSON, JSON Lines, or the output of `etcdctl get -w json`.
+    /// Adds a key without a lease, from a source that cannot repeat one.
     ///
     /// # Errors
-    /// Returns the first problem. The member checks more, such as the prefix and the size of each key.
-    pub fn read(file: &[u8]) -> Result<Self, FileError> {
-        let text = crate::text(file)?;
-        other_tools::check(text)?;
-        check_complete(text)?;
-
-        let comments = text
-            .lines()
-            .filter_map(|line| line.strip_prefix(yaml::LEASED));
-        let leased = comments.filter_map(|line| Some(FileLine::parse(line.as_bytes())?.line.key));
-        Ok(Self {
-            leased: leased.collect(),
-            ..Self::from_text(text)?
-        })
+    /// Returns the error of the upload.
+    pub fn add(&mut self, line: &FileLine) -> io::Result<()> {
+        line.append_to(&mut self.buffer);
+        self.write(line)
     }
 
-    /// Checks the start of a large file, so that a wrong one, such as a disk image or a log, need not be read to its end.
-    ///
-    /// # Errors
-    /// Returns a problem that no continuation of the file would solve.
-    pub fn check_start(start: &str) -> Result<(), FileError> {
-        let start = crate::text(start.as_bytes())?;
-        other_tools::check(start)?;
-
-        // A part of a line may look like something else than the whole line.
-        let lines = start.rsplit_once('\n').map_or(start, |(lines, _)| lines);
-        let is_entry = |line: &[u8]| is_blank(line) || FileLine::parse(line).is_some();
-        let is_export = lines.lines().map(str::as_bytes).all(is_entry);
-        if is_export || is_json_lines(lines) || other_tools::is_range_response(start) {
-            return Ok(());
-        }
-        map::check_start(lines)
+    /// Returns `true` if it has no keys.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.ends.is_none()
     }
 
-    fn from_text(text: &str) -> Result<Self, FileError> {
-        match serde_json::from_str(text) {
-            Ok(RangeResponse { header, kvs }) if header.is_some() || kvs.is_some() => {
-                let pairs = kvs.into_iter().flatten().filter_map(JsonLine::decode);
-                return Ok(Self::unconverted(text, pairs));
-            }
-            Err(error) if other_tools::is_range_response(text) => {
-                return Err(other_tools::invalid_response(&error));
-            }
-            _ => {}
-        }
-
-        let lines = (1..)
-            .zip(text.lines())
-            .filter(|(_, line)| !is_blank(line.as_bytes()));
-        let parsed = lines
-            .map(|(number, line)| Ok((number, FileLine::parse(line.as_bytes()).ok_or(number)?)));
-        match parsed.collect() {
-            Ok(lines) => Self::from_lines(text, lines),
-            Err(number) if is_json_lines(text) => {
-                let line = text.lines().nth(number - 1).unwrap_or_default();
-                let is_key = serde_json::from_str::<JsonLine>(line).is_ok();
-                Err(FileError::new(
-                    number,
-                    if is_key { UNENCODED } else { NOT_A_KEY },
-                ))
-            }
-            Err(_) => Self::from_map(text),
-        }
+    /// Returns the innermost folder that has all keys.
+    #[must_use]
+    pub fn folder(&self) -> &[u8] {
+        let ends = self.ends.as_ref();
+        ends.map_or(&[], |(first, last)| common_folder(first, last))
     }
 
     /// Returns what the user should see before the import: lines that may be misread or are left out, and files that do not parse.
     #[must_use]
-    pub fn warnings(&self) -> Vec<String> {
-        let invalid = self.entries.iter().filter_map(|entry| {
-            let syntax = Syntax::of_name(&entry.key)?;
-            let error = syntax.check(&entry.value).err()?;
-            Some(format!(
-                "{} is not valid {}: {error}",
-                escaped(&entry.key),
-                syntax.name()
-            ))
-        });
-        let leased = (!self.leased.is_empty()).then(|| {
-            let names = name_keys(
-                self.leased.iter().take(NAMED_KEYS),
-                self.leased.len() as u64,
+    pub fn into_warnings(mut self) -> Vec<String> {
+        if self.invalid_files > NAMED_FILES {
+            let more = format::plural(
+                self.invalid_files - NAMED_FILES,
+                "more file is",
+                "more files are",
             );
-            format!("left out because of a lease at the time of the export: {names}")
-        });
-
-        self.doubt
-            .iter()
-            .map(FileError::to_string)
-            .chain(leased)
-            .chain(invalid)
-            .collect()
-    }
-
-    fn unconverted(text: &str, lines: impl Iterator<Item = ParsedLine>) -> Self {
-        Self {
-            entries: lines.map(|parsed| parsed.line).collect(),
-            upload: text.into(),
-            doubt: None,
-            leased: Vec::new(),
+            self.warnings.push(format!("{more} not valid"));
         }
+        self.warnings
     }
 
-    fn from_lines(text: &str, lines: Vec<(usize, ParsedLine)>) -> Result<Self, FileError> {
-        // The member rejects such a file if the import would delete the keys that it lacks.
-        let open_exports: i64 = lines.iter().map(|(_, line)| line.marks.balance()).sum();
-        let last = lines.last().filter(|_| open_exports > 0);
-        let cut_off = last.map(|(number, _)| FileError::new(*number, CUT_OFF));
+    pub(crate) fn warn(&mut self, warning: String) {
+        self.warnings.insert(0, warning);
+    }
 
-        let doubtful = lines.iter().find(|(_, line)| line.may_be_unencoded);
-        match doubtful.map(|(number, _)| FileError::new(*number, UNENCODED)) {
-            // Other tools do not mark binary keys, so other lines in base64 make it only a warning.
-            Some(error) if lines.iter().all(|(_, line)| line.may_be_unencoded) => Err(error),
-            doubt => Ok(Self {
-                doubt: cut_off.or(doubt),
-                ..Self::unconverted(text, lines.into_iter().map(|(_, line)| line))
-            }),
+    /// Adds the entry of a map, which starts in line `number`.
+    pub(crate) fn add_entry(&mut self, number: usize, line: &FileLine) -> Result<(), FileError> {
+        let failed = yaml::FAILED_EXPORT.trim().as_bytes();
+        let rest = failed.strip_prefix(&line.key[..]);
+        if rest.and_then(|rest| rest.strip_prefix(b": ")) == Some(&line.value[..]) {
+            return Err(FileError::new(number, yaml::INCOMPLETE));
         }
+
+        self.start_line(number, &line.key)?;
+        let added = self.add(line);
+        added.map_err(|error| FileError::new(number, error.to_string()))
     }
 
-    fn from_map(text: &str) -> Result<Self, FileError> {
-        let mut import = Self::new(Vec::new());
-        let mut first_lines = BTreeMap::new();
-        let mut next_line = 1;
+    /// Adds a key as the file has it in JSON, because the member also checks the other fields.
+    pub(crate) fn add_json(
+        &mut self,
+        number: usize,
+        line: &FileLine,
+        json: &str,
+    ) -> Result<(), FileError> {
+        self.start_line(number, &line.key)?;
+        self.buffer.extend_from_slice(json.trim().as_bytes());
+        self.buffer.push(b'\n');
 
-        let mut scalars = map::read(text)?.into_iter();
-        while let Some(((line, key), (_, value))) = scalars.next().zip(scalars.next()) {
-            if key.is_empty() {
-                return Err(FileError::new(line, "a key is empty"));
-            }
-            if [&key[..], b": ", &value].concat() == FAILED_EXPORT.trim().as_bytes() {
-                return Err(FileError::new(line, INCOMPLETE));
-            }
-            if let Some(first) = first_lines.insert(key.clone(), line) {
-                let problem = format!(
+        let added = self.write(line);
+        added.map_err(|error| FileError::new(number, error.to_string()))
+    }
+
+    fn start_line(&mut self, number: usize, key: &[u8]) -> Result<(), FileError> {
+        self.remember(number, key)
+            .map_err(|problem| FileError::new(number, problem))?;
+
+        // With these blank lines, the member's errors name the lines of the user's file.
+        let missing = (number - 1).saturating_sub(self.lines);
+        self.lines += missing;
+        for _ in 0..missing {
+            let written = self.upload.write_all(b"\n");
+            written.map_err(|error| FileError::new(number, error.to_string()))?;
+        }
+        Ok(())
+    }
+
+    fn remember(&mut self, number: usize, key: &[u8]) -> Result<(), String> {
+        if key.is_empty() {
+            return Err("a key is empty".to_owned());
+        }
+
+        if self.first_lines.len() < self.remembered_max {
+            let hash = self.first_lines.hasher().hash_one(key);
+            return match self.first_lines.insert(hash, number) {
+                None => Ok(()),
+                Some(first) => Err(format!(
                     "{} is repeated from line {first}; remove one",
-                    escaped(&key)
-                );
-                return Err(FileError::new(line, problem));
-            }
-
-            // With these blank lines, the member's errors name the lines of the user's file.
-            import.upload.extend((next_line..line).map(|_| b'\n'));
-            next_line = next_line.max(line) + 1;
-            let entry = FileLine {
-                key,
-                value,
-                lease: 0,
+                    escaped(key)
+                )),
             };
-            import.upload.extend(entry.to_json().bytes());
-            import.entries.push(entry);
         }
-        Ok(import)
-    }
-}
 
-fn is_json_lines(text: &str) -> bool {
-    let first = text.lines().find(|line| !is_blank(line.as_bytes()));
-    first.is_some_and(|first| {
-        first.trim_start().starts_with('{') && serde_json::from_str::<JsonLine>(first).is_ok()
-    })
-}
-
-fn check_complete(text: &str) -> Result<(), FileError> {
-    if let Some(index) = text.lines().position(|line| line == FAILED_EXPORT.trim()) {
-        return Err(FileError::new(index + 1, INCOMPLETE));
+        match &self.ends {
+            Some((_, last)) if key <= &last[..] => Err(format!(
+                "a file with more than {} keys must be sorted by key; sort it, or split it",
+                format::count(self.remembered_max as u64)
+            )),
+            _ => Ok(()),
+        }
     }
 
-    let count = |marker: &str| text.lines().filter(|line| *line == marker.trim()).count();
-    if count(yaml::START) > count(yaml::END) {
-        let problem =
-            format!("{INCOMPLETE}. If you removed its end on purpose, remove its first line too");
-        return Err(FileError::new(text.lines().count(), problem));
+    /// Writes the buffer, which has this key.
+    fn write(&mut self, line: &FileLine) -> io::Result<()> {
+        let key = &line.key;
+        match &mut self.ends {
+            None => self.ends = Some((key.clone(), key.clone())),
+            Some((_, last)) if *key > *last => last.clone_from(key),
+            Some((first, _)) if *key < *first => first.clone_from(key),
+            Some(_) => {}
+        }
+        self.check_syntax(line);
+
+        self.upload.write_all(&self.buffer)?;
+        self.buffer.clear();
+        self.lines += 1;
+        Ok(())
     }
-    Ok(())
+
+    fn check_syntax(&mut self, line: &FileLine) {
+        if let Some(syntax) = Syntax::of_name(&line.key)
+            && let Err(error) = syntax.check(&line.value)
+        {
+            self.invalid_files += 1;
+            if self.invalid_files <= NAMED_FILES {
+                let (key, syntax) = (escaped(&line.key), syntax.name());
+                self.warnings
+                    .push(format!("{key} is not valid {syntax}: {error}"));
+            }
+        }
+    }
 }

@@ -1,19 +1,22 @@
-//! Keys as files, for the server, the commands and the console. Nothing here does I/O.
+//! Keys as files, for the server, the commands and the console. Nothing here opens a file.
 //!
-//! A member reads an import as a stream of [lines](line), so that its memory does not depend on the file. YAML cannot be
-//! read that way, so a client converts it first, with [`Import`]. [`yaml`] writes it, and [`syntax`] checks values that are
-//! files themselves.
+//! A member reads an import as a stream of [lines](line), so that its memory does not depend on the file. A client converts
+//! the other formats first, also as a stream: [`read`] passes the keys of a file to an [`Import`]. [`yaml`] writes a file,
+//! and [`syntax`] checks values that are files themselves.
 
 mod import;
 pub mod line;
-mod map;
-mod other_tools;
+mod source;
 pub mod syntax;
 #[cfg(test)]
 mod tests;
 pub mod yaml;
 
-pub use import::{FAILED_EXPORT, Import};
+pub use import::Import;
+pub use source::read;
+pub use yaml::FAILED_EXPORT;
+
+const NOT_TEXT: &str = "this is not text in UTF-8";
 
 /// What is wrong with a file, and where.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -50,14 +53,12 @@ pub fn is_hidden(path: &[u8]) -> bool {
 
 /// Returns a file as text, without a byte order mark.
 fn text(file: &[u8]) -> Result<&str, FileError> {
-    let valid = file.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    let valid_start = |_| file.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    let valid = str::from_utf8(file).unwrap_or_else(valid_start);
     // The YAML parser would take a zero byte for the end.
     let valid = valid.split('\0').next().unwrap_or_default();
     if valid.len() < file.len() {
-        return Err(FileError::new(
-            valid.split('\n').count(),
-            "this is not text in UTF-8",
-        ));
+        return Err(FileError::new(valid.split('\n').count(), NOT_TEXT));
     }
     Ok(valid.strip_prefix('\u{feff}').unwrap_or(valid))
 }

@@ -3,11 +3,19 @@
 //! JSON Lines has keys and values in base64. The other format is the subset of YAML that the admin API exports by default: a
 //! mapping of quoted strings, with `!!binary` for anything that is not text.
 
+use std::borrow::Cow;
+
 use kvorum_admin_api::base64;
 use serde::Deserialize;
 
 /// Line length limit, in bytes. Fits the largest value that a member accepts by default, in base64.
 pub const LINE_BYTES_MAX: usize = 4 << 20;
+
+/// Returns the line length limit of a member that accepts requests of this size, in bytes.
+#[must_use]
+pub fn line_bytes_max(request_bytes_max: usize) -> usize {
+    LINE_BYTES_MAX.max(request_bytes_max.saturating_add(request_bytes_max / 2))
+}
 
 /// Size of the largest file that fits into a line in base64, together with its path.
 pub const FILE_BYTES_MAX: usize = LINE_BYTES_MAX / 4 * 3 - 8192;
@@ -41,8 +49,9 @@ pub struct FileLine {
 
 /// Key in JSON. Unknown fields, such as those in etcdctl's output, are ignored.
 #[derive(Deserialize)]
-pub struct JsonLine {
-    key: String,
+pub struct JsonLine<'a> {
+    #[serde(borrow)]
+    key: Cow<'a, str>,
     /// etcdctl omits an empty value, and all values with `--keys-only`.
     value: Option<String>,
     #[serde(default)]
@@ -58,7 +67,7 @@ pub struct JsonLine {
     last_of_export: bool,
 }
 
-impl JsonLine {
+impl JsonLine<'_> {
     /// Returns `None` if the base64 is invalid.
     pub fn decode(self) -> Option<ParsedLine> {
         let line = FileLine {
@@ -99,38 +108,48 @@ pub struct ParsedLine {
 impl FileLine {
     /// Returns the key in JSON Lines, with its line break.
     #[must_use]
-    pub fn to_json(&self) -> String {
-        self.to_marked_json(ExportMarks::default())
-    }
-
-    /// Like [`Self::to_json`], for a line of an export.
-    #[must_use]
-    pub fn to_marked_json(&self, marks: ExportMarks) -> String {
+    pub fn to_json(&self, marks: ExportMarks) -> String {
         let [key, value] = [&self.key, &self.value].map(|bytes| base64::encode(bytes));
         let lease = match self.lease {
             0 => String::new(),
             lease => format!(r#","lease":{lease}"#),
         };
-        let flags = [
-            (!is_text(&self.key), r#","binary":true"#),
-            (marks.is_first, r#","first_of_export":true"#),
-            (marks.is_last, r#","last_of_export":true"#),
-        ];
-        let flags = String::from_iter(
-            flags
-                .iter()
-                .filter(|(is_set, _)| *is_set)
-                .map(|(_, field)| *field),
-        );
+        let flag = |is_set: bool, field: &'static str| if is_set { field } else { "" };
 
-        format!(r#"{{"key":"{key}","value":"{value}"{lease}{flags}}}"#) + "\n"
+        [
+            r#"{"key":""#,
+            &key,
+            r#"","value":""#,
+            &value,
+            "\"",
+            &lease,
+            flag(!is_text(&self.key), r#","binary":true"#),
+            flag(marks.is_first, r#","first_of_export":true"#),
+            flag(marks.is_last, r#","last_of_export":true"#),
+            "}\n",
+        ]
+        .concat()
+    }
+
+    /// Appends a key without a lease in the form that is quickest to read: text as it is, unless it needs escapes.
+    pub(crate) fn append_to(&self, line: &mut Vec<u8>) {
+        for (bytes, end) in [(&self.key, "': "), (&self.value, "'\n")] {
+            if memchr::memchr2(b'\'', b'\n', bytes).is_none() && str::from_utf8(bytes).is_ok() {
+                line.push(b'\'');
+                line.extend_from_slice(bytes);
+            } else {
+                line.extend_from_slice(b"!!binary '");
+                line.extend_from_slice(base64::encode(bytes).as_bytes());
+            }
+            line.extend_from_slice(end.as_bytes());
+        }
     }
 
     /// Parses a line in either format.
     pub fn parse(line: &[u8]) -> Option<ParsedLine> {
         let line = std::str::from_utf8(line).ok()?.trim();
         if line.starts_with('{') {
-            return serde_json::from_str::<JsonLine>(line).ok()?.decode();
+            return serde_json::from_str::<JsonLine<'_>>(line).ok()?.decode();
         }
 
         let (key, rest) = parse_scalar(line)?;
@@ -151,6 +170,24 @@ impl FileLine {
 /// Returns `true` for white space and comments.
 pub fn is_blank(line: &[u8]) -> bool {
     matches!(line.trim_ascii(), [] | [b'#', ..])
+}
+
+/// Checks that the output of etcdctl has as many `elements` as its request has selected.
+///
+/// # Errors
+/// Returns the problem.
+pub fn check_selection(elements: usize, count: usize, has_more: bool) -> Result<(), String> {
+    if has_more || count > elements {
+        return Err(format!(
+            "the file has only {elements} of the keys that were selected; write it without --limit, --count-only and filters"
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the key of an entry in YAML, whose value may be cut off.
+pub(crate) fn key_of_entry(entry: &str) -> Option<Vec<u8>> {
+    parse_scalar(entry).map(|(key, _)| key)
 }
 
 fn is_text(key: &[u8]) -> bool {
@@ -175,7 +212,8 @@ fn parse_quoted(text: &str) -> Option<(String, &str)> {
 
     let mut string = String::new();
     loop {
-        let (part, after) = rest.split_once('\'')?;
+        let end = memchr::memchr(b'\'', rest.as_bytes())?;
+        let (part, after) = (&rest[..end], &rest[end + 1..]);
         string += part;
         let Some(after_escape) = after.strip_prefix('\'') else {
             return Some((string, after));

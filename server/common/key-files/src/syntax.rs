@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use saphyr_parser::{Event, Parser};
+use saphyr_parser::{BufferedInput, Event, Parser};
 use serde::de::IgnoredAny;
 
 use crate::FileError;
@@ -68,6 +68,13 @@ impl Syntax {
     }
 }
 
+/// Returns a parser of any source. With one type for all of them, the console has only one copy of its code.
+pub(crate) fn yaml_parser<'a>(
+    text: &'a mut (dyn Iterator<Item = char> + 'a),
+) -> Parser<'a, BufferedInput<&'a mut (dyn Iterator<Item = char> + 'a)>> {
+    Parser::new_from_iter(text)
+}
+
 /// A YAML map whose end has not been read yet.
 #[derive(Default)]
 struct OpenMap {
@@ -97,7 +104,7 @@ fn has_yaml_collection(text: &str) -> Result<bool, FileError> {
     let mut open: Vec<Option<OpenMap>> = Vec::new();
     let mut has_collection = false;
 
-    for event in Parser::new_from_str(text) {
+    for event in yaml_parser(&mut text.chars()) {
         let (event, span) = event?;
         if let Some(Some(map)) = open.last_mut() {
             map.add(&event, span.start.line())?;

@@ -1,21 +1,35 @@
 use std::collections::BTreeMap;
+use std::io::{self, BufRead};
 
 use kvorum_test_support::{hostile_text, scaled, seeded_rng};
 
-use crate::line::{FileLine, is_blank};
+use crate::line::{ExportMarks, FileLine, is_blank};
 use crate::syntax::Syntax;
-use crate::{FAILED_EXPORT, Import, yaml};
+use crate::{FAILED_EXPORT, FileError, Import, yaml};
 
-/// Returns what a member reads from the upload of a file.
-fn imported(file: &str) -> Vec<FileLine> {
-    let import = Import::read(file.as_bytes()).unwrap_or_else(|error| panic!("{error}: {file:?}"));
-    let lines = import
-        .upload
+/// Returns what a member reads from the upload of a file, and the warnings.
+fn read(mut file: impl BufRead) -> Result<(Vec<FileLine>, Vec<String>), FileError> {
+    let mut upload = Vec::new();
+    let mut import = Import::new(&mut upload);
+    crate::read(&mut file, &mut import)?;
+    let warnings = import.into_warnings();
+
+    let lines = upload
         .split(|byte| *byte == b'\n')
         .filter(|line| !is_blank(line));
-    let uploaded = Vec::from_iter(lines.map(|line| FileLine::parse(line).expect("valid").line));
-    assert_eq!(uploaded, import.entries);
-    uploaded
+    let keys = lines.map(|line| FileLine::parse(line).expect("valid").line);
+    Ok((keys.collect(), warnings))
+}
+
+fn imported(file: &str) -> Vec<FileLine> {
+    let start = &file[..file.floor_char_boundary(1000)];
+    read(file.as_bytes())
+        .unwrap_or_else(|error| panic!("{error}: {start:?}"))
+        .0
+}
+
+fn json_line(line: &FileLine) -> String {
+    line.to_json(ExportMarks::default())
 }
 
 #[test]
@@ -40,25 +54,19 @@ fn any_keys_survive_each_format_and_no_part_of_an_export_imports() {
             &export,
             &blocks,
             &write(|key| yaml::entry(key, false)),
-            &write(FileLine::to_json),
+            &write(json_line),
         ] {
             assert_eq!(imported(file), keys, "{file:?}");
-
-            // A short start without a line break is not checked by the commands.
-            let start = &file[..file.floor_char_boundary(random.usize(..=file.len()))];
-            if start.contains('\n') {
-                assert_eq!(Import::check_start(start), Ok(()), "{start:?}");
-            }
 
             let failed = [
                 &file.as_bytes()[..random.usize(..=file.len())],
                 FAILED_EXPORT.as_bytes(),
             ]
             .concat();
-            Import::read(&failed).expect_err("it has failed");
+            read(&failed[..]).expect_err("it has failed");
         }
         let end = random.usize(yaml::START.len()..export.len() - 1);
-        Import::read(&export.as_bytes()[..end]).expect_err("it is cut off");
+        read(&export.as_bytes()[..end]).expect_err("it is cut off");
     }
 }
 
@@ -73,6 +81,16 @@ fn takes_scalars_as_written() {
             r#"{"count": 1.10, "header": "\ud83d\ude00", "c": null}"#,
             "1.10|😀|null",
         ),
+        (
+            "# c\n{\"a\": \"\\ud83d\\ude00\",\n b: 2, # c\n \"c\": 3,}",
+            "😀|2|3",
+        ),
+        ("  'a': '1'\r\n  b: 2\r\n", "1|2"),
+        (
+            "{\n \"count\": 1,\n \"header\": {},\n \"kvs\": [{\n\"key\": \"YQ==\",\n\"value\": \"MQ==\"}]}\n",
+            "1",
+        ),
+        ("{}", ""),
         ("---\n# nothing\n", ""),
     ] {
         let values = Vec::from_iter(imported(file).into_iter().map(|line| line.value));
@@ -111,6 +129,20 @@ fn rejects_doubtful_files_with_their_line() {
             2,
             "one JSON object",
         ),
+        (
+            r#"{"header":{},"kvs":[{"key":"YQ=="}],"more":true}"#,
+            1,
+            "only 1 of",
+        ),
+        (
+            "{\"key\":\"YQ==\"}\n\n{\"key\":\"YQ==\"}",
+            3,
+            "repeated from line 1",
+        ),
+        ("# c\n'a': '1'\nb: 2\n'a': '3'\n", 4, "repeated from line 2"),
+        ("'a': '1'\n  b: 2\n", 2, ""),
+        ("'a': '1'\n- b\n", 2, ""),
+        ("{\"a\": 1}\n{\"b\": 1}\n", 2, ""),
         ("a: !vault x\n", 1, "tag"),
         ("a: 1\n\0b: 2\n", 2, "not text"),
         (r#"{"key":"/app/log","value":"info"}"#, 1, "base64"),
@@ -121,7 +153,7 @@ fn rejects_doubtful_files_with_their_line() {
             "export failed",
         ),
     ] {
-        let error = Import::read(file.as_bytes()).expect_err(file);
+        let error = read(file.as_bytes()).expect_err(file);
         assert!(
             error.line == line && error.problem.contains(problem),
             "{file}: {error}"
@@ -130,7 +162,7 @@ fn rejects_doubtful_files_with_their_line() {
 }
 
 #[test]
-fn start_of_a_wrong_file_is_rejected() {
+fn wrong_file_is_rejected_after_a_small_part() {
     for (start, repeated, problem) in [
         ("", "\0", "not text"),
         ("", "id,name,price\n", "one map"),
@@ -141,31 +173,112 @@ fn start_of_a_wrong_file_is_rejected() {
         ("{\"items\": [\n", "{\"a\": 1},\n", "nested"),
         ("", "{\"level\": \"info\"}\n", "line "),
         ("[", r#"{"key":"a","flags":0,"value":""},"#, "consul"),
+        ("a: 1\n", "\0", "line 2: this is not text"),
+        ("a: 1\n", "b: 2\n", "line 3: b is repeated"),
+        ("a: 1\n", "id,name,price\n", "line "),
+        ("a: 1\n[", "1,", "nested"),
+        ("a: 1\nb: # c\n  &x [", "1,", "line 2: a value is nested"),
+        ("'a': '1'\n", "'b': '2'\n", "line 3: b is repeated"),
+        ("{\"a\": 1, \"b\": [", "1,", "nested"),
+        ("{\"a\": 1, [", "1,", "nested"),
+        (
+            "{\"key\":\"YQ==\"}\n",
+            "{}\n",
+            "line 2: expected one JSON object",
+        ),
+        ("{\"header\":{},\"kvs\":[", r#"{"key":"YQ=="},"#, "repeated"),
     ] {
-        let start = start.to_owned() + &repeated.repeat(1000);
-        let error = Import::check_start(&start).expect_err(repeated);
-        assert!(error.to_string().contains(problem), "{repeated}: {error}");
+        let file = start.to_owned() + &repeated.repeat((1 << 20) / repeated.len());
+        let mut unread = file.as_bytes();
+        let error = read(&mut unread).expect_err(repeated).to_string();
+        assert!(error.contains(problem), "{start}{repeated}: {error}");
+        assert!(unread.len() > file.len() / 2, "{start}{repeated}");
     }
 }
 
 #[test]
-fn start_of_a_valid_file_is_accepted() {
-    for (start, repeated) in [
-        ("{", r#""a": "\ud83d\ude00", "#),
-        ("{\n", "  \"a\": \"b\",\n"),
-        ("{\"key\":\"YQ==\",\"value\":\"", "AAAA"),
-        (
-            "{\"header\":{\"revision\":2},\"kvs\":[",
-            r#"{"key":"YQ=="},"#,
-        ),
-        ("'a': '", "b"),
-        ("a: !!binary A", "AAAA"),
-        ("a: \"\n", "  b\\r\\n\\\n"),
-        ("", "# comment\n"),
+fn large_files_survive_the_borders_of_pieces() {
+    let mut random = seeded_rng();
+    let value = |number: usize| match number {
+        700 => "[ä,😀]'".repeat(40_000),
+        900 => "{\n😀\n".repeat(50_000),
+        _ => "{😀\"".repeat(random.usize(..40)),
+    };
+    let pairs = Vec::from_iter(
+        (0..1500)
+            .map(|number| format!("/{number}"))
+            .zip((0..).map(value)),
+    );
+    let keys = Vec::from_iter(pairs.iter().map(|(key, value)| FileLine {
+        key: key.clone().into(),
+        value: value.clone().into(),
+        lease: 0,
+    }));
+
+    let write = |entry: fn(&FileLine) -> String| String::from_iter(keys.iter().map(entry));
+    let entries = pairs
+        .iter()
+        .map(|(key, value)| format!("\"{key}\": {}", serde_json::json!(value)));
+    let entries = Vec::from_iter(entries).join(", ");
+    let list = write(json_line).trim().replace('\n', ",");
+
+    for file in [
+        write(|key| yaml::entry(key, true)),
+        write(|key| yaml::entry(key, false)),
+        write(json_line),
+        format!("%YAML 1.2\n---\n{}", write(|key| yaml::entry(key, true))),
+        format!("{{{entries}}}"),
+        format!("{{ # not JSON\n{entries}}}"),
+        format!(r#"{{"header":{{}},"kvs":[{list}],"count":1500}}"#),
     ] {
-        let start = start.to_owned() + &repeated.repeat(1000);
-        assert_eq!(Import::check_start(&start), Ok(()), "{repeated}");
+        assert!(
+            imported(&file) == keys,
+            "{}",
+            &file[..file.floor_char_boundary(40)]
+        );
     }
+}
+
+#[test]
+fn number_survives_the_border_of_a_piece() {
+    let entries = Vec::from_iter((0..10_000).map(|number| format!("\"{number}\":-1.5e+10")));
+    for padding in 0..16 {
+        let file = format!(
+            "{{{}{},\"z\":\"\\ud83d\\ude00\"}}",
+            " ".repeat(padding),
+            entries.join(",")
+        );
+        let keys = imported(&file);
+        assert_eq!(
+            keys.iter().filter(|line| line.value == b"-1.5e+10").count(),
+            10_000
+        );
+    }
+}
+
+#[test]
+fn keys_that_are_not_remembered_must_be_sorted() {
+    let check = |mut file: &[u8]| {
+        let mut upload = io::sink();
+        let mut import = Import::new(&mut upload);
+        import.remembered_max = 2;
+        crate::read(&mut file, &mut import).map_err(|error| error.line)
+    };
+
+    assert_eq!(check(b"b: 1\na: 1\nc: 1\nd: 1\n"), Ok(()));
+    assert_eq!(check(b"b: 1\na: 1\nc: 1\nc: 1\n"), Err(4));
+    assert_eq!(check(b"b: 1\na: 1\nc: 1\na: 1\n"), Err(4));
+}
+
+#[test]
+fn warnings_name_a_bounded_number_of_keys() {
+    let entries =
+        (0..150).map(|number| format!("'{number}.json': 'x'\n# leased: 'l{number}': ''\n"));
+    let (_, warnings) = read(String::from_iter(entries).as_bytes()).expect("it is valid");
+
+    assert!(warnings[0].ends_with("l99, and 50 more"), "{}", warnings[0]);
+    assert!(warnings[1].starts_with("0.json is not valid JSON"));
+    assert_eq!(warnings[101..], ["50 more files are not valid"]);
 }
 
 #[test]
@@ -192,10 +305,10 @@ fn aliases_expand_within_a_bound() {
         format!("k: &v {}\n", "x".repeat(100_000)) + &String::from_iter(lines)
     };
 
-    let few = crate::Import::read(file(3).as_bytes()).expect("it is small");
-    assert_eq!(few.entries[3].value.len(), 100_000);
+    let few = read(file(3).as_bytes()).expect("it is small");
+    assert_eq!(few.0[3].value.len(), 100_000);
 
-    let many = crate::Import::read(file(200).as_bytes()).map(drop);
+    let many = read(file(200).as_bytes()).map(drop);
     let error = many.expect_err("it expands to 20 MB").to_string();
     assert!(error.contains("aliases"), "{error}");
 }

@@ -9,6 +9,11 @@ use crate::line::FileLine;
 pub const START: &str = "# kvorum export\n";
 /// Last line of a complete export.
 pub const END: &str = "# end of the export\n";
+/// What a command appends to an export that has failed. It is valid YAML, so it also survives other tools.
+pub const FAILED_EXPORT: &str = "\nINCOMPLETE: the export failed here\n";
+
+/// The problem of a file that has [`FAILED_EXPORT`], or lacks [`END`].
+pub(crate) const INCOMPLETE: &str = "the export failed or was cut off; export the keys again";
 
 /// Start of the comment that holds a key with a lease.
 pub(crate) const LEASED: &str = "# leased: ";
@@ -25,25 +30,34 @@ pub fn entry(line: &FileLine, is_multiline: bool) -> String {
         return format!("{LEASED}{key}: {}\n", inline(&line.value));
     }
 
-    let value = match as_text(&line.value) {
-        Some(text) if is_multiline && text.contains('\n') => multiline(text),
-        _ => inline(&line.value),
+    let has_lines = is_multiline && line.value.contains(&b'\n');
+    let value = match has_lines.then(|| as_text(&line.value)).flatten() {
+        Some(text) => multiline(text),
+        None => inline(&line.value),
     };
     if is_multiline && key.len() > IMPLICIT_KEY_BYTES_MAX {
         format!("? {key}\n: {value}\n")
     } else {
-        format!("{key}: {value}\n")
+        [&key, ": ", &value, "\n"].concat()
     }
 }
 
 fn as_text(bytes: &[u8]) -> Option<&str> {
-    let is_binary = |c: char| c.is_control() && !"\n\r\t".contains(c);
+    let is_binary = |c: char| c.is_control() && !matches!(c, '\n' | '\r' | '\t');
     str::from_utf8(bytes)
         .ok()
         .filter(|text| !text.contains(is_binary))
 }
 
 fn inline(bytes: &[u8]) -> String {
+    // Most text is printable ASCII. Without an early exit, the compiler checks many bytes at once.
+    let is_plain = |byte: &u8| matches!(byte, b' '..=b'~') & (*byte != b'\'');
+    if bytes.iter().fold(true, |all, byte| all & is_plain(byte))
+        && let Ok(text) = str::from_utf8(bytes)
+    {
+        return ["'", text, "'"].concat();
+    }
+
     match as_text(bytes) {
         // Single quotes keep JSON values free of backslashes.
         Some(text) if !text.contains(is_invisible) => format!("'{}'", text.replace('\'', "''")),
@@ -85,7 +99,7 @@ fn multiline(text: &str) -> String {
 /// Returns a block scalar whose lines have `indent` spaces, two more than its parent. Returns `None` if the text needs escapes.
 #[must_use]
 pub fn block(text: &str, indent: usize) -> Option<String> {
-    if text.trim().is_empty() || text.contains(|c| is_invisible(c) && !"\n\t".contains(c)) {
+    if text.trim().is_empty() || text.contains(|c| is_invisible(c) && !matches!(c, '\n' | '\t')) {
         return None;
     }
 

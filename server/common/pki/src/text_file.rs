@@ -5,9 +5,10 @@
 
 use std::borrow::Cow;
 use std::fs::File;
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, BufRead as _, BufReader, Cursor, ErrorKind, Read};
 use std::path::Path;
 
+use encoding_rs::DecoderResult;
 use zeroize::Zeroizing;
 
 /// Largest file that is read. Bundles of public root certificates have a few hundred KiB.
@@ -18,6 +19,51 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 pub fn decode(bytes: &[u8]) -> (Cow<'_, str>, bool) {
     let (text, _, has_errors) = encoding_rs::UTF_8.decode(bytes);
     (text, has_errors)
+}
+
+/// Like [`decode`], for a file of any size. Invalid bytes become a byte that is invalid in UTF-8.
+pub struct Decoder {
+    source: BufReader<Box<dyn Read>>,
+    /// `None` at the end of the file.
+    decoder: Option<encoding_rs::Decoder>,
+    decoded: Cursor<Vec<u8>>,
+}
+
+impl Decoder {
+    const BUFFER_BYTES: usize = 64 << 10;
+
+    #[must_use]
+    pub fn new(source: Box<dyn Read>) -> Self {
+        Self {
+            source: BufReader::with_capacity(Self::BUFFER_BYTES, source),
+            decoder: Some(encoding_rs::UTF_8.new_decoder()),
+            decoded: Cursor::default(),
+        }
+    }
+}
+
+impl Read for Decoder {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.decoded.fill_buf()?.is_empty()
+            && let Some(decoder) = &mut self.decoder
+        {
+            let input = self.source.fill_buf()?;
+            let is_last = input.is_empty();
+            let mut output = vec![0; Self::BUFFER_BYTES];
+            let (result, read, written) =
+                decoder.decode_to_utf8_without_replacement(input, &mut output, is_last);
+            self.source.consume(read);
+            output.truncate(written);
+
+            match result {
+                DecoderResult::Malformed(..) => output.push(0xff),
+                DecoderResult::InputEmpty if is_last => self.decoder = None,
+                DecoderResult::InputEmpty | DecoderResult::OutputFull => {}
+            }
+            self.decoded = Cursor::new(output);
+        }
+        self.decoded.read(buffer)
+    }
 }
 
 /// Reads a file in UTF-8. Other data, such as DER or PEM with a comment in Latin-1, is returned unchanged.
@@ -75,6 +121,9 @@ mod tests {
             Vec::from_iter(units().flat_map(u16::to_be_bytes)),
         ] {
             assert_eq!(text_of(&bytes).expect("it is text"), "pä\r\n");
+
+            let streamed = io::read_to_string(Decoder::new(Box::new(Cursor::new(bytes))));
+            assert_eq!(streamed.expect("it is text"), "pä\r\n");
         }
 
         let joined = text_of("\u{feff}a\n\u{feff}b\n".as_bytes());
@@ -87,6 +136,18 @@ mod tests {
             assert_eq!(read_from(bytes).expect("it is small"), bytes);
             let error = text_of(bytes).expect_err("it is not text");
             assert!(error.to_string().contains("encoding"), "{error}");
+        }
+    }
+
+    #[test]
+    fn invalid_bytes_stay_invalid_in_a_stream() {
+        for bytes in [
+            &b"p\xe4ss"[..],
+            b"p\xc3",
+            b"\xff\xfep\0a",
+            b"\xff\xfe\x00\xd8p\0",
+        ] {
+            io::read_to_string(Decoder::new(Box::new(bytes))).expect_err("it is not text");
         }
     }
 

@@ -75,9 +75,12 @@ impl Selection {
     }
 
     /// Reads the files as the keys of the folder `prefix`.
-    pub(super) async fn read(&self, prefix: &[u8]) -> Result<Import, ApiError> {
+    pub(super) async fn read(
+        &self,
+        prefix: &[u8],
+        import: &mut Import<'_>,
+    ) -> Result<(), ApiError> {
         let mut total_bytes = 0;
-        let mut entries = Vec::new();
         for (path, file) in &self.files {
             total_bytes += file.size() as u64;
             if file.size() as usize > FILE_BYTES_MAX {
@@ -93,14 +96,15 @@ impl Selection {
             }
 
             let value = api::read_file(file).await;
-            entries.push(FileLine {
+            let added = import.add(&FileLine {
                 key: [prefix, path.as_bytes()].concat(),
                 value: value.map_err(|error| {
                     ApiError::unprocessable(format!("at {path}: {}", error.message))
                 })?,
                 lease: 0,
             });
+            added.map_err(|error| ApiError::unprocessable(error.to_string()))?;
         }
-        Ok(Import::new(entries))
+        Ok(())
     }
 }

@@ -171,10 +171,10 @@ impl Export {
                     .into(),
             };
             let entry = match self.format {
-                FileFormat::Jsonl => line.to_marked_json(marks),
+                FileFormat::Jsonl => line.to_json(marks),
                 FileFormat::Yaml => yaml::entry(&line, self.is_multiline),
             };
-            chunk.extend(entry.into_bytes());
+            chunk.extend_from_slice(entry.as_bytes());
         }
 
         Ok((!chunk.is_empty()).then(|| (chunk.into(), self)))

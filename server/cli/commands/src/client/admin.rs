@@ -6,9 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::BodyExt as _;
 use kvorum_admin_api::{
     Download, Empty, Endpoint as ApiEndpoint, ErrorBody, ErrorCode, Input, Route, STALE_HEADER,
 };
@@ -24,6 +23,7 @@ use tokio::net::UnixStream;
 use tokio::time::timeout;
 use tonic::Code;
 
+use super::body::Body;
 use super::local_member;
 use crate::output::escape::escape_for_terminal;
 
@@ -154,7 +154,7 @@ impl AdminClient {
         query: &E::Request,
     ) -> Result<(), ClientError> {
         let path = endpoint.url(query);
-        self.request(&E::ROUTE, &path, &Bytes::new(), &mut io::sink())
+        self.request(&E::ROUTE, &path, &Body::default(), &mut io::sink())
             .await
     }
 
@@ -171,7 +171,7 @@ impl AdminClient {
         &self,
         endpoint: E,
         query: &E::Request,
-        file: &Bytes,
+        file: &Body,
     ) -> Result<E::Response, ClientError> {
         let mut response = Vec::new();
         self.exchange(&E::ROUTE, &endpoint.url(query), file, &mut response)?;
@@ -185,7 +185,7 @@ impl AdminClient {
         query: &E::Request,
         output: &mut (dyn Write + Send),
     ) -> Result<(), ClientError> {
-        self.exchange(&E::ROUTE, &endpoint.url(query), &Bytes::new(), output)
+        self.exchange(&E::ROUTE, &endpoint.url(query), &Body::default(), output)
     }
 
     /// Calls an RPC of etcd's API on `endpoint`, as the user that the command has specified.
@@ -212,7 +212,7 @@ impl AdminClient {
         &self,
         route: &Route,
         path: &str,
-        body: &Bytes,
+        body: &Body,
         output: &mut (dyn Write + Send),
     ) -> Result<(), ClientError> {
         block_on(self.request(route, path, body, output))
@@ -222,7 +222,7 @@ impl AdminClient {
         &self,
         route: &Route,
         path: &str,
-        body: &Bytes,
+        body: &Body,
         output: &mut (dyn Write + Send),
     ) -> Result<(), ClientError> {
         let kept = self
@@ -273,7 +273,7 @@ impl AdminClient {
         &self,
         route: &Route,
         path: &str,
-        body: &Bytes,
+        body: &Body,
         token: Option<String>,
         output: &mut (dyn Write + Send),
     ) -> Result<(), ClientError> {
@@ -288,9 +288,10 @@ impl AdminClient {
         if let Some(token) = token {
             request = request.header(header::AUTHORIZATION, token);
         }
-        let request = request
-            .body(Full::new(body.clone()))
-            .map_err(io::Error::other)?;
+        if body.size() > 0 {
+            request = request.header(header::CONTENT_LENGTH, body.size());
+        }
+        let request = request.body(body.to_http()).map_err(io::Error::other)?;
 
         let limit = Duration::from_secs(route.timeout_s);
         let timed_out = |_| no_response(format_args!("timed out after {} s", limit.as_secs()));

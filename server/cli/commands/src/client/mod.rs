@@ -3,6 +3,7 @@
 //! Start reading at [`EndpointArgs`].
 
 mod admin;
+mod body;
 mod ca_status;
 mod endpoint;
 mod local_member;
@@ -10,6 +11,7 @@ mod printed_command;
 mod profile;
 
 pub(crate) use admin::{AdminClient, ClientError, warn_if_stale};
+pub(crate) use body::{Body, BodyWriter};
 pub(crate) use ca_status::ca_status;
 pub(crate) use endpoint::{
     EndpointArgs, advice_flags, find_endpoints, is_default_member, local_data_dir,

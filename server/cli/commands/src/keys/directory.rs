@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use kvorum_admin_api::display::escaped;
-use kvorum_key_files::is_hidden;
 use kvorum_key_files::line::{FILE_BYTES_MAX, FileLine};
+use kvorum_key_files::{Import, is_hidden};
 use kvorum_pki::safe_path;
 use rustix::fs::OFlags;
 
@@ -69,13 +69,13 @@ pub(super) struct Link {
     pub(super) target: Vec<u8>,
 }
 
-/// Returns the files below `dir` as the keys of the folder `prefix`. Names the hidden entries, which it omits.
-pub(super) fn read(dir: &Path, prefix: &[u8]) -> Result<(Vec<FileLine>, Vec<Link>)> {
+/// Adds the files below `dir` as the keys of the folder `prefix`, and returns the links. Names the hidden entries, which it omits.
+pub(super) fn read(dir: &Path, prefix: &[u8], import: &mut Import<'_>) -> Result<Vec<Link>> {
     let root = dir.canonicalize().with_context(|| failed(dir))?;
     let mut walk = Walk {
         root: &root,
         prefix,
-        files: Vec::new(),
+        import,
         links: Vec::new(),
     };
     walk.add_directory(dir, prefix, false)?;
@@ -85,17 +85,17 @@ pub(super) fn read(dir: &Path, prefix: &[u8]) -> Result<(Vec<FileLine>, Vec<Link
         dir.canonicalize().is_ok_and(|current| current == root),
         changed(dir)
     );
-    Ok((walk.files, walk.links))
+    Ok(walk.links)
 }
 
-struct Walk<'a> {
+struct Walk<'a, 'i> {
     root: &'a Path,
     prefix: &'a [u8],
-    files: Vec<FileLine>,
+    import: &'a mut Import<'i>,
     links: Vec<Link>,
 }
 
-impl Walk<'_> {
+impl Walk<'_, '_> {
     fn add_directory(&mut self, dir: &Path, prefix: &[u8], is_linked: bool) -> Result<()> {
         let volume_version = || fs::read_link(dir.join(VOLUME_LINK)).ok();
         let version = volume_version();
@@ -103,7 +103,7 @@ impl Walk<'_> {
         let mut entries = fs::read_dir(dir)
             .and_then(Iterator::collect::<io::Result<Vec<_>>>)
             .with_context(|| failed(dir))?;
-        entries.sort_by_key(fs::DirEntry::file_name);
+        entries.sort_by_cached_key(fs::DirEntry::file_name);
 
         for entry in entries {
             let (path, name) = (entry.path(), entry.file_name());
@@ -121,13 +121,18 @@ impl Walk<'_> {
     /// `is_linked` is `true` below a link to a directory.
     fn add(&mut self, path: &Path, key: Vec<u8>, is_linked: bool) -> Result<()> {
         let name = escaped(path.as_os_str().as_bytes());
-        let is_link = path.is_symlink();
+        let entry = fs::symlink_metadata(path).with_context(|| failed(path))?;
+        let is_link = entry.is_symlink();
         ensure!(
             !is_link || target_within(self.root, path).is_some(),
             "{name} is a link to a file that is missing, hidden, or outside the directory; replace it with a regular file"
         );
 
-        let kind = fs::metadata(path).with_context(|| failed(path))?;
+        let kind = if is_link {
+            fs::metadata(path).with_context(|| failed(path))?
+        } else {
+            entry
+        };
         if kind.is_dir() {
             // Such links could form a cycle, or multiply the files without bound.
             ensure!(
@@ -144,12 +149,11 @@ impl Walk<'_> {
         if is_link || is_linked {
             self.add_link(path, &key)?;
         }
-        self.files.push(FileLine {
+        Ok(self.import.add(&FileLine {
             key,
-            value: read_file(path).with_context(|| failed(path))?,
+            value: read_file(path, kind.len()).with_context(|| failed(path))?,
             lease: 0,
-        });
-        Ok(())
+        })?)
     }
 
     fn add_link(&mut self, path: &Path, key: &[u8]) -> Result<()> {
@@ -176,8 +180,8 @@ fn changed(dir: &Path) -> String {
     )
 }
 
-fn read_file(path: &Path) -> Result<Vec<u8>> {
-    let mut value = Vec::new();
+fn read_file(path: &Path, expected_bytes: u64) -> Result<Vec<u8>> {
+    let mut value = Vec::with_capacity(expected_bytes.min(FILE_BYTES_MAX as u64) as usize + 1);
     safe_path::open(path, OFlags::RDONLY)?
         .take(FILE_BYTES_MAX as u64 + 1)
         .read_to_end(&mut value)?;

@@ -1,15 +1,14 @@
 //! `kvorum keys import`.
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io::{self, IsTerminal as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
+use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
-use bytes::Bytes;
 use clap::Args;
-use kvorum_admin_api::changes::common_folder;
 use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::queries::{BulkChangeQuery, ImportQuery};
 use kvorum_admin_api::{BulkChange, BulkChangeState, base64, endpoints, format};
@@ -19,11 +18,10 @@ use kvorum_key_files::line::FileLine;
 
 use super::directory::Link;
 use super::plan::{
-    PlanArgs, check_ended, check_skipped, show_progress, undo_advice, warn_of_omissions,
+    PlanArgs, check_ended, check_skipped, pause, show_progress, undo_advice, warn_of_omissions,
 };
 use super::{directory, import_file, unified_diff};
-use crate::backup::POLL_INTERVAL;
-use crate::client::{AdminClient, EndpointArgs};
+use crate::client::{AdminClient, Body, BodyWriter, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
 use crate::output::progress::Progress;
 
@@ -52,12 +50,26 @@ pub(crate) struct ImportArgs {
     cluster: EndpointArgs,
 }
 
+/// A file or a directory that was read to its end.
+struct Source {
+    /// Its keys in the format of an upload.
+    file: Body,
+    links: Vec<Link>,
+    warnings: Vec<String>,
+    /// A prefix of all keys. It is narrow, because the user may not be allowed to read other keys.
+    scope: Vec<u8>,
+}
+
 impl ImportArgs {
     pub(crate) fn run(self) -> Result<ProcessExit> {
-        let (mut import, links) = self
+        let Source {
+            file,
+            links,
+            warnings,
+            scope,
+        } = self
             .read()
             .with_context(|| format!("nothing was imported from {}", self.file.display()))?;
-        let file = Bytes::from(std::mem::take(&mut import.upload));
         let client = self.cluster.client()?;
         let query = ImportQuery {
             prefix64: self
@@ -80,13 +92,13 @@ impl ImportArgs {
         if let Some(plan) = &compared.plan {
             warn_of_omissions(plan);
             if self.plan.dry_run && !self.plan.json.is_set {
-                unified_diff::print(&client, plan, &import.entries)?;
+                unified_diff::print(&client, plan, &file)?;
                 self.plan.summarize(plan)?;
             } else if self.prune || !self.plan.is_plain_script() {
                 self.plan.preview(plan)?;
             }
         }
-        for warning in import.warnings() {
+        for warning in warnings {
             eprintln!("warning: {}", escape_for_terminal(&warning));
         }
         let (total, overwritten) = (compared.written(), compared.replaced);
@@ -124,43 +136,48 @@ impl ImportArgs {
 
         let flags = self.cluster.connection_flags()?;
         let output = self.plan.json.render(&change, |change| {
-            summary("Imported", change) + &undo_advice(&flags, self.scope(&import), change)
+            summary("Imported", change) + &undo_advice(&flags, &scope, change)
         })?;
         Ok(crate::print_output(&output))
-    }
-
-    /// Returns a prefix of all imported keys. It is narrow, because the user may not be allowed to read other keys.
-    fn scope<'a>(&'a self, import: &'a Import) -> &'a [u8] {
-        if let Some(prefix) = &self.prefix {
-            return prefix.as_bytes();
-        }
-
-        let keys = import.entries.iter().map(|entry| &entry.key[..]);
-        let ends = keys.clone().min().zip(keys.max());
-        ends.map_or(&[], |(first, last)| common_folder(first, last))
     }
 
     fn is_directory(&self) -> bool {
         self.file.as_os_str() != "-" && self.file.is_dir()
     }
 
-    fn read(&self) -> Result<(Import, Vec<Link>)> {
+    fn read(&self) -> Result<Source> {
+        let prefix = self.prefix.as_deref().map(OsStr::as_bytes);
+        let mut file = BodyWriter::new();
+        let mut import = Import::new(&mut file);
+
+        let mut links = Vec::new();
         if self.is_directory() {
-            let prefix = self.prefix.as_deref().unwrap_or_default().as_bytes();
-            ensure!(
-                prefix.ends_with(b"/"),
-                "a directory needs a folder with its final slash, such as --prefix /shop/"
-            );
-            directory::reject_links(&self.file)?;
-            let (files, links) = directory::read(&self.file, prefix)?;
-            ensure!(
-                !self.prune || !files.is_empty(),
-                "it has no files, so --prune would delete all keys of the folder"
-            );
-            return Ok((Import::new(files), links));
+            links = self.read_directory(prefix.unwrap_or_default(), &mut import)?;
+        } else {
+            import_file::read(&self.file, &mut import)?;
         }
 
-        Ok((import_file::read(&self.file)?, Vec::new()))
+        Ok(Source {
+            links,
+            scope: prefix.unwrap_or(import.folder()).to_vec(),
+            warnings: import.into_warnings(),
+            file: file.finish()?,
+        })
+    }
+
+    fn read_directory(&self, prefix: &[u8], import: &mut Import<'_>) -> Result<Vec<Link>> {
+        ensure!(
+            prefix.ends_with(b"/"),
+            "a directory needs a folder with its final slash, such as --prefix /shop/"
+        );
+        directory::reject_links(&self.file)?;
+
+        let links = directory::read(&self.file, prefix, import)?;
+        ensure!(
+            !self.prune || !import.is_empty(),
+            "it has no files, so --prune would delete all keys of the folder"
+        );
+        Ok(links)
     }
 }
 
@@ -179,13 +196,16 @@ fn check_links_stay_masked(
 
     for links in links.chunks(LINKS_PER_PREVIEW) {
         let keys = BTreeSet::from_iter(links.iter().flat_map(|link| [&link.key, &link.target]));
-        let lines = keys.into_iter().map(|key| FileLine {
-            key: key.clone(),
-            value: b"placeholder for a linked file".to_vec(),
-            lease: 0,
-        });
-        let file = Bytes::from(Import::new(lines.collect()).upload);
-        let plan = send(client, &query, &file)?.plan;
+        let mut file = Vec::new();
+        let mut import = Import::new(&mut file);
+        for key in keys {
+            import.add(&FileLine {
+                key: key.clone(),
+                value: b"placeholder for a linked file".to_vec(),
+                lease: 0,
+            })?;
+        }
+        let plan = send(client, &query, &file.into())?.plan;
 
         let is_listed = |key: &[u8], is_masked: bool| {
             let mut listed = plan.iter().flat_map(|plan| &plan.keys);
@@ -226,13 +246,14 @@ fn summary(outcome: &str, change: &BulkChange) -> String {
 fn send_with_progress(
     client: &AdminClient,
     query: &ImportQuery,
-    file: &Bytes,
+    file: &Body,
     total: u64,
 ) -> Result<BulkChange> {
     std::thread::scope(|scope| {
         let upload = scope.spawn(|| send(client, query, file));
 
         let mut progress = Progress::new();
+        let started = Instant::now();
         while io::stderr().is_terminal() && !upload.is_finished() {
             // If the member cannot be reached, the upload reports that.
             let latest = client
@@ -242,13 +263,13 @@ fn send_with_progress(
             if let Some(change) = latest.filter(|change| change.state == BulkChangeState::Running) {
                 show_progress(&mut progress, &change, total);
             }
-            std::thread::sleep(POLL_INTERVAL);
+            pause(started);
         }
         upload.join().expect("the upload does not panic")
     })
 }
 
-fn send(client: &AdminClient, query: &ImportQuery, file: &Bytes) -> Result<BulkChange> {
+fn send(client: &AdminClient, query: &ImportQuery, file: &Body) -> Result<BulkChange> {
     let change = client
         .upload(endpoints::ImportKeys, query, file)?
         .context("the member reports no import")?;

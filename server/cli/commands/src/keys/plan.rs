@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal as _};
 use std::os::unix::ffi::OsStrExt as _;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
@@ -192,9 +193,10 @@ pub(super) fn follow(
     total: u64,
 ) -> Result<BulkChange> {
     let mut progress = Progress::new();
+    let started = Instant::now();
     while change.state == BulkChangeState::Running {
         show_progress(&mut progress, &change, total);
-        std::thread::sleep(POLL_INTERVAL);
+        pause(started);
         let number = Some(change.number);
         change = client
             .call(endpoints::GetBulkChange, &BulkChangeQuery { number })?
@@ -203,6 +205,11 @@ pub(super) fn follow(
 
     check_ended(&change)?;
     Ok(change)
+}
+
+/// Waits before the next poll of an operation, so briefly that this adds at most a tenth to its duration.
+pub(super) fn pause(started: Instant) {
+    std::thread::sleep((started.elapsed() / 10).clamp(Duration::from_millis(2), POLL_INTERVAL));
 }
 
 /// Fails if an import has skipped more keys than the `leased` ones of its preview, because others have a lease by now.

@@ -1,9 +1,9 @@
 //! The dry run of an import as a unified diff, for the review of a pull request.
 
-use std::collections::HashMap;
+use std::io::{self, BufRead};
 use std::ops::Range;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use kvorum_admin_api::display::{escape_changed_lines, escape_invisible, escaped};
 use kvorum_admin_api::plan::KeyPlan;
 use kvorum_admin_api::queries::ValueQuery;
@@ -12,16 +12,13 @@ use kvorum_key_files::line::FileLine;
 use similar::algorithms::{Capture, Replace, myers};
 use similar::{DiffTag, group_diff_ops};
 
-use crate::client::AdminClient;
+use crate::client::{AdminClient, Body};
 
 const CONTEXT_LINES: usize = 3;
 
 /// Prints the complete difference of each key that the plan lists. The plan itself has only excerpts.
-pub(super) fn print(client: &AdminClient, plan: &KeyPlan, source: &[FileLine]) -> Result<()> {
-    let values: HashMap<&[u8], &[u8]> = source
-        .iter()
-        .map(|line| (&line.key[..], &line.value[..]))
-        .collect();
+pub(super) fn print(client: &AdminClient, plan: &KeyPlan, upload: &Body) -> Result<()> {
+    let mut unread = upload.reader();
 
     for diff in plan.keys.iter().map(|planned| &planned.diff) {
         let key = diff.key.bytes();
@@ -44,16 +41,35 @@ pub(super) fn print(client: &AdminClient, plan: &KeyPlan, source: &[FileLine]) -
             };
             client.download(endpoints::DownloadValue, &query, &mut before)?;
         }
-        crate::print(&hunks(
-            &before,
-            values.get(&key[..]).copied().unwrap_or_default(),
-        ));
+
+        let mut after = Vec::new();
+        if diff.after.is_some() {
+            // The plan has the order of the upload, except that it lists last what it leaves out.
+            let mut found = find_value(&mut *unread, &key)?;
+            if found.is_none() {
+                unread = upload.reader();
+                found = find_value(&mut *unread, &key)?;
+            }
+            after =
+                found.with_context(|| format!("the member lists {name}, which the file lacks"))?;
+        }
+        crate::print(&hunks(&before, &after));
     }
 
     if !plan.keys.is_empty() {
         crate::print("\n");
     }
     Ok(())
+}
+
+/// Reads an upload up to a key.
+fn find_value(upload: &mut dyn BufRead, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+    for line in upload.split(b'\n') {
+        if let Some(parsed) = FileLine::parse(&line?).filter(|parsed| parsed.line.key == key) {
+            return Ok(Some(parsed.line.value));
+        }
+    }
+    Ok(None)
 }
 
 fn hunks(before: &[u8], after: &[u8]) -> String {

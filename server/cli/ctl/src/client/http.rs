@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, header};
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::BodyExt as _;
+use http_body_util::combinators::BoxBody;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
@@ -16,11 +17,14 @@ use crate::client::endpoint::Endpoint;
 use crate::client::error::ConnectError;
 use crate::client::tls_error::Offered;
 
+/// Body of a request.
+pub type HttpBody = BoxBody<Bytes, std::io::Error>;
+
 /// Connection for one HTTP request.
 pub struct HttpConnection {
     authority: String,
     offered: Offered,
-    sender: SendRequest<Full<Bytes>>,
+    sender: SendRequest<HttpBody>,
     driver: JoinHandle<hyper::Result<()>>,
 }
 
@@ -73,7 +77,7 @@ impl HttpConnection {
     /// Returns an error if the connection fails. The member may have executed the request.
     pub async fn send(
         mut self,
-        mut request: Request<Full<Bytes>>,
+        mut request: Request<HttpBody>,
     ) -> Result<Response<Incoming>, ConnectError> {
         let host = HeaderValue::try_from(&self.authority).map_err(http::Error::from)?;
         request.headers_mut().insert(header::HOST, host);
@@ -101,7 +105,7 @@ impl HttpConnection {
 impl Endpoint {
     /// Sends an HTTP GET request for a path such as `/metrics` and returns the body.
     pub(crate) async fn get(&self, path: &str) -> Result<String, ConnectError> {
-        let request = Request::get(path).body(Full::default())?;
+        let request = Request::get(path).body(HttpBody::default())?;
         let response = HttpConnection::connect(self).await?.send(request).await?;
         if !response.status().is_success() {
             return Err(ConnectError::HttpStatus {

@@ -1,6 +1,7 @@
-//! Recognizes the exports of other tools, to say how to convert them.
+//! Tells the formats in JSON apart by the start of a file, and says how to convert the exports of other tools.
 
 use crate::FileError;
+use crate::line::JsonLine;
 
 /// Number of leading characters that identify a format. The fields before the first value fit, unless its key is very long.
 const START_CHARS: usize = 2048;
@@ -11,11 +12,11 @@ const CONSUL_API: &str = "this is a response of Consul's HTTP API; convert it wi
     `jq -c '.[] | {key: (.Key | @base64), value: .Value}'`";
 const GATEWAY: &str = "this is a response of etcd's JSON gateway; convert it with \
     `jq -c '.kvs[]? | select(.lease == null) | {key, value}'`";
-const SEVERAL_RESPONSES: &str = "the output of `etcdctl get -w json` must be complete, and alone in its file; convert \
+pub(super) const SEVERAL_RESPONSES: &str = "the output of `etcdctl get -w json` must be complete, and alone in its file; convert \
     several outputs with `jq -c '.kvs[]? | select(.lease == null) | {key, value}'`";
 
 /// Rejects a file that starts like the export of another tool.
-pub(crate) fn check(text: &str) -> Result<(), FileError> {
+pub(super) fn check(text: &str) -> Result<(), FileError> {
     let start = start_of(text);
     let problem = if start.starts_with(r#"[{"key":"#) && start.contains(r#","flags":"#) {
         CONSUL_EXPORT
@@ -31,14 +32,31 @@ pub(crate) fn check(text: &str) -> Result<(), FileError> {
 }
 
 /// Returns `true` if a file starts like etcd's response to a read.
-pub(crate) fn is_range_response(text: &str) -> bool {
+pub(super) fn is_range_response(text: &str) -> bool {
     let start = start_of(text);
-    start.starts_with(r#"{"header":{"#) || start.starts_with(r#"{"kvs":["#)
+    let fields = start.strip_prefix('{').unwrap_or_default();
+
+    // With sorted fields, the count comes first.
+    let fields = fields.strip_prefix(r#""count":"#).map_or(fields, |count| {
+        count.trim_start_matches(|next: char| next.is_ascii_digit() || next == ',')
+    });
+    fields.starts_with(r#""header":{"#) || fields.starts_with(r#""kvs":["#)
 }
 
-/// Returns the error for a file that starts like the output of etcdctl, but is not exactly one.
-pub(crate) fn invalid_response(error: &serde_json::Error) -> FileError {
-    FileError::new(error.line(), SEVERAL_RESPONSES)
+/// Returns `true` if a file starts with a key in JSON Lines, rather than with a map. Its first line may be cut off.
+pub(super) fn is_json_lines(text: &str) -> bool {
+    let line = text.lines().next().unwrap_or_default();
+    let start = start_of(line);
+
+    match serde_json::from_str::<JsonLine<'_>>(line) {
+        Ok(_) => true,
+        Err(error) if error.is_eof() && line.len() == text.len() => {
+            start.starts_with(r#"{"key":""#)
+                || start.starts_with(r#"{"value":""#)
+                || start.contains(r#","key":""#)
+        }
+        Err(_) => false,
+    }
 }
 
 /// Returns the start of a file without white space, which `jq` and other tools add.

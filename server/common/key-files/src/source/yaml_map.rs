@@ -1,151 +1,175 @@
-//! Reads a flat map in YAML or JSON. Scalars are taken as written, so `0755`, `1.10` and `no` keep their spelling.
+//! Reads a flat map in YAML. Scalars are taken as written, so `0755`, `1.10` and `no` keep their spelling.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::{fmt, iter};
 
 use kvorum_admin_api::base64;
-use saphyr_parser::{Event, Parser, ScanError, Span, Tag};
-use serde::Deserializer as _;
-use serde::de::{IgnoredAny, MapAccess, Visitor};
-use serde_json::value::RawValue;
+use saphyr_parser::{Event, Tag};
 
+use super::feed::{Feed, Progress, Stop};
+use super::text::{ENTRY_TOO_LARGE, Text};
 use crate::FileError;
+use crate::import::Import;
+use crate::line::FileLine;
+use crate::syntax::yaml_parser;
 
 const NESTED: &str = "a value is nested; write it as a string, or store whole files: import their directory, or choose Upload in the console";
 const NOT_A_MAP: &str = "expected one map of keys and values, such as `/shop/mode: safe`";
 const ALIASES_TOO_LARGE: &str =
-    "the aliases expand to more than 16 MiB; split the file, or write the values out";
-/// Total size of the values that aliases repeat, in bytes. A small file could otherwise expand to gigabytes.
+    "the anchors and aliases expand to more than 16 MiB; split the file, or write the values out";
+/// Total size of the values that have an anchor or that aliases repeat, in bytes. A small file could otherwise expand to
+/// gigabytes.
 const ALIAS_BYTES_MAX: usize = 16 << 20;
+/// Memory of an anchor besides its value, in bytes.
+const ANCHOR_BYTES: usize = 128;
 
-/// A key or a value, with the number of its line.
-pub(crate) type Scalar = (usize, Vec<u8>);
-
-/// Returns the keys and the values in turn.
-pub(crate) fn read(text: &str) -> Result<Vec<Scalar>, FileError> {
-    // JSON is not quite a subset of YAML, which has no surrogate pairs.
-    let mut json = serde_json::Deserializer::from_str(text);
-    match json.deserialize_map(RawEntries) {
-        Ok(parts) if json.end().is_ok() => read_json(text, &parts),
-        _ => read_yaml(Parser::new_from_str(text)),
-    }
+/// What precedes the text that the parser gets.
+pub(super) enum Context {
+    /// At most comments.
+    Start,
+    /// Entries on lines of their own, with this many spaces before them.
+    Lines { indentation: usize },
+    /// An opening brace, and any number of entries with their commas.
+    Braces,
 }
 
-/// Like [`read`] for the start of a file, without the errors that its missing rest may cause.
-pub(crate) fn check_start(start: &str) -> Result<(), FileError> {
-    // What is a syntax error in YAML may be valid in JSON, so only the structure of JSON is checked.
-    let is_json = start.trim_start().starts_with('{')
-        && serde_json::from_str::<IgnoredAny>(start).is_err_and(|error| error.is_eof());
+/// Reads the rest of a file.
+pub(super) fn read(
+    text: &mut Text<'_>,
+    context: &Context,
+    import: &mut Import<'_>,
+) -> Result<(), FileError> {
+    // These put the parser into the state in which it would be here. Without the dashes, it would read all that is in
+    // braces before its first event, because that might be a key.
+    let (start, skipped_scalars) = match context {
+        Context::Start => (String::new(), 0),
+        Context::Lines { indentation } => (" ".repeat(*indentation) + "'': ''\n", 2),
+        Context::Braces => ("--- {".to_owned(), 0),
+    };
+    let earlier_lines = text.line - 1 - start.matches('\n').count();
 
-    let has_seen_end = Cell::new(false);
-    let end = iter::from_fn(|| {
-        has_seen_end.set(true);
-        None
-    });
-    let events = Parser::new_from_iter(start.chars().chain(end)).take_while(|event| match event {
-        Err(_) => !is_json && !has_seen_end.get(),
-        // A part of base64 is not base64.
-        Ok((Event::Scalar(.., Some(_)), _)) => !has_seen_end.get(),
-        Ok(_) => true,
-    });
-    read_yaml(events).map(drop)
-}
+    let progress = Cell::new(Progress::default());
+    let stop = Cell::new(None);
+    let mut feed = Feed::new(start, text, &progress, &stop);
+    let mut map = Map {
+        skipped_scalars,
+        ..Map::default()
+    };
 
-struct RawEntries;
-
-impl<'a> Visitor<'a> for RawEntries {
-    type Value = Vec<&'a RawValue>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a map")
-    }
-
-    fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let mut parts = Vec::new();
-        while let Some((key, value)) = map.next_entry::<&RawValue, &RawValue>()? {
-            parts.extend([key, value]);
+    let mut line = earlier_lines + 1;
+    for event in yaml_parser(&mut feed) {
+        // After a stop, the parser sees an end that the file does not have.
+        if let Some(stop) = stop.take() {
+            return Err(map.explain(stop, line));
         }
-        Ok(parts)
+
+        let (event, span) = event
+            .map_err(|error| FileError::new(earlier_lines + error.marker().line(), error.info()))?;
+        line = earlier_lines + span.start.line();
+        map.accept(event, line, import)?;
+        progress.set(Progress {
+            chars: span.end.index(),
+            is_in_map: map.is_open,
+        });
     }
+    Ok(())
 }
 
-/// `parts` are slices of `text`, in order.
-fn read_json(text: &str, parts: &[&RawValue]) -> Result<Vec<Scalar>, FileError> {
-    let (mut line, mut counted) = (1, 0);
-    let mut scalars = Vec::new();
-    for part in parts.iter().map(|part| part.get()) {
-        let offset = part.as_ptr().addr() - text.as_ptr().addr();
-        line += text[counted..offset].matches('\n').count();
-        counted = offset;
-
-        let scalar = match part.as_bytes() {
-            [b'{' | b'[', ..] => Err(NESTED),
-            [b'"', ..] => serde_json::from_str(part).map_err(|_| "a string is not valid Unicode"),
-            _ => Ok(part.to_owned()),
-        };
-        scalars.push((
-            line,
-            scalar
-                .map_err(|problem| FileError::new(line, problem))?
-                .into_bytes(),
-        ));
-    }
-    Ok(scalars)
+#[derive(Default)]
+struct Map {
+    is_open: bool,
+    has_ended: bool,
+    /// Number of the next scalars that are not from the file.
+    skipped_scalars: usize,
+    /// The key whose value is next, with its line.
+    key: Option<(usize, Vec<u8>)>,
+    anchors: BTreeMap<usize, Vec<u8>>,
+    alias_bytes: usize,
 }
 
-fn read_yaml<'a>(
-    events: impl Iterator<Item = Result<(Event<'a>, Span), ScanError>>,
-) -> Result<Vec<Scalar>, FileError> {
-    let mut scalars: Vec<Scalar> = Vec::new();
-    // Position in `scalars` by the ID of an anchor.
-    let mut anchors = BTreeMap::new();
-    let mut is_in_map = false;
-    let mut alias_bytes = 0;
-
-    for event in events {
-        let (event, span) = event?;
-        let line = span.start.line();
+impl Map {
+    fn accept(
+        &mut self,
+        event: Event<'_>,
+        line: usize,
+        import: &mut Import<'_>,
+    ) -> Result<(), FileError> {
         let invalid = |problem| FileError::new(line, problem);
-        match event {
-            Event::Scalar(text, _, anchor, tag) if is_in_map => {
-                anchors.insert(anchor, scalars.len());
-                scalars.push((line, decode(&text, tag.as_deref()).map_err(invalid)?));
+
+        let scalar = match event {
+            Event::Scalar(text, _, anchor, tag) if self.is_open => {
+                let scalar = decode(text.into_owned(), tag.as_deref()).map_err(invalid)?;
+                if anchor != 0 {
+                    self.alias_bytes += scalar.len() + ANCHOR_BYTES;
+                    self.anchors.insert(anchor, scalar.clone());
+                }
+                scalar
             }
             Event::Alias(anchor) => {
-                let position = anchors
-                    .get(&anchor)
-                    .filter(|_| is_in_map)
-                    .ok_or_else(|| invalid(NESTED))?;
-                let value = &scalars[*position].1;
-
-                alias_bytes += value.len();
-                if alias_bytes > ALIAS_BYTES_MAX {
-                    return Err(invalid(ALIASES_TOO_LARGE));
-                }
-                scalars.push((line, value.clone()));
+                let scalar = self.anchors.get(&anchor).filter(|_| self.is_open);
+                let scalar = scalar.ok_or_else(|| invalid(NESTED))?;
+                self.alias_bytes += scalar.len();
+                scalar.clone()
             }
-            Event::MappingStart(..) | Event::SequenceStart(..) if is_in_map => {
-                let key_line = scalars
-                    .last()
-                    .filter(|_| scalars.len() % 2 == 1)
-                    .map_or(line, |key| key.0);
-                return Err(FileError::new(key_line, NESTED));
+            Event::MappingStart(..) if !self.is_open && (!self.has_ended || import.is_empty()) => {
+                self.is_open = true;
+                return Ok(());
             }
-            Event::MappingStart(..) if scalars.is_empty() => is_in_map = true,
-            Event::MappingEnd => is_in_map = false,
+            Event::MappingEnd => {
+                self.is_open = false;
+                self.has_ended = true;
+                return Ok(());
+            }
             // An empty document.
-            Event::Scalar(text, ..) if text.is_empty() => {}
+            Event::Scalar(text, ..) if text.is_empty() => return Ok(()),
             Event::Scalar(..) | Event::MappingStart(..) | Event::SequenceStart(..) => {
-                return Err(invalid(NOT_A_MAP));
+                return Err(self.explain(Stop::NotFlat, line));
             }
-            _ => {}
+            _ => return Ok(()),
+        };
+
+        if self.alias_bytes > ALIAS_BYTES_MAX {
+            return Err(invalid(ALIASES_TOO_LARGE));
         }
+        self.add(scalar, line, import)
     }
-    Ok(scalars)
+
+    fn add(
+        &mut self,
+        scalar: Vec<u8>,
+        line: usize,
+        import: &mut Import<'_>,
+    ) -> Result<(), FileError> {
+        if self.skipped_scalars > 0 {
+            self.skipped_scalars -= 1;
+            return Ok(());
+        }
+
+        let Some((line, key)) = self.key.take() else {
+            self.key = Some((line, scalar));
+            return Ok(());
+        };
+        let entry = FileLine {
+            key,
+            value: scalar,
+            lease: 0,
+        };
+        import.add_entry(line, &entry)
+    }
+
+    /// A problem with a value has the line of its key.
+    fn explain(&self, stop: Stop, line: usize) -> FileError {
+        let problem = match stop {
+            Stop::Failed(error) => return error,
+            Stop::TooLarge => ENTRY_TOO_LARGE,
+            Stop::NotFlat if self.is_open => NESTED,
+            Stop::NotFlat => NOT_A_MAP,
+        };
+        FileError::new(self.key.as_ref().map_or(line, |key| key.0), problem)
+    }
 }
 
-fn decode(text: &str, tag: Option<&Tag>) -> Result<Vec<u8>, &'static str> {
+fn decode(text: String, tag: Option<&Tag>) -> Result<Vec<u8>, &'static str> {
     match tag {
         Some(tag) if !tag.is_yaml_core_schema() => {
             Err("this tag is unknown; put the value in quotes to store it as text")

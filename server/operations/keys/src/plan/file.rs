@@ -1,9 +1,10 @@
 //! Reads the keys of an uploaded file: an export, line by line as it arrives, or the output of `etcdctl get -w json`.
 
-use std::collections::HashSet;
-
 use bytes::{Buf as _, Bytes, BytesMut};
-use kvorum_key_files::line::{FileLine, JsonLine, LINE_BYTES_MAX, ParsedLine, is_blank};
+use foldhash::HashSet;
+use kvorum_key_files::line::{
+    FileLine, JsonLine, LINE_BYTES_MAX, ParsedLine, check_selection, is_blank, line_bytes_max,
+};
 use kvorum_member::{AdminError, MemberHandle, request_memory};
 use kvorum_proto::AuditOperation;
 use serde::Deserialize;
@@ -51,6 +52,7 @@ pub(super) struct KeyFile<'a> {
     /// True if keys will be deleted because the file lacks them.
     must_be_complete: bool,
     format: Format,
+    line_bytes_max: usize,
     buffer: BytesMut,
     /// Number of leading bytes in the buffer known to contain no newline.
     searched: usize,
@@ -66,6 +68,7 @@ pub(super) struct KeyFile<'a> {
 
 impl<'a> KeyFile<'a> {
     pub(super) fn new(
+        member: &MemberHandle,
         upload: &'a mut Upload,
         permit: &'a BulkPermit,
         prefix: Vec<u8>,
@@ -77,10 +80,11 @@ impl<'a> KeyFile<'a> {
             prefix,
             must_be_complete,
             format: Format::Unknown,
+            line_bytes_max: line_bytes_max(member.request_bytes_max()),
             buffer: BytesMut::new(),
             searched: 0,
             number: 0,
-            keys: HashSet::new(),
+            keys: HashSet::default(),
             has_values: false,
             has_unleased_keys: false,
             open_exports: 0,
@@ -97,7 +101,14 @@ impl<'a> KeyFile<'a> {
             let (prefix, revision) = (quote(&self.prefix), self.permit.status().revision);
             let detail = format!("with masked values under prefix {prefix} at revision {revision}");
             let actor = self.permit.actor();
-            record_disclosure(member, actor, AuditOperation::FileCompared, detail).await?;
+            // The future of each key would otherwise have the size of this one.
+            Box::pin(record_disclosure(
+                member,
+                actor,
+                AuditOperation::FileCompared,
+                detail,
+            ))
+            .await?;
             self.is_audited = true;
         }
         Ok(())
@@ -114,7 +125,7 @@ impl<'a> KeyFile<'a> {
     /// Returns an error for an invalid line, and at the end if the file as a whole is not a usable source.
     pub(super) async fn next(&mut self) -> Result<Option<FileLine>, AdminError> {
         if matches!(self.format, Format::Unknown) {
-            self.format = self.detect_format().await?;
+            self.format = Box::pin(self.detect_format()).await?;
         }
 
         let parsed = match &mut self.format {
@@ -134,11 +145,12 @@ impl<'a> KeyFile<'a> {
     }
 
     fn accept(&mut self, parsed: Option<ParsedLine>) -> Result<FileLine, AdminError> {
-        let place = match self.format {
-            Format::Response(_) => "an element of kvs".to_owned(),
-            _ => format!("line {}", self.number),
+        let invalid = |problem: String| {
+            Err(AdminError::unprocessable(match self.format {
+                Format::Response(_) => format!("an element of kvs{problem}"),
+                _ => format!("line {}{problem}", self.number),
+            }))
         };
-        let invalid = |problem: String| Err(AdminError::unprocessable(format!("{place}{problem}")));
 
         let Some(ParsedLine {
             line,
@@ -159,16 +171,21 @@ impl<'a> KeyFile<'a> {
                  full, starting with {prefix}, and remove those that belong elsewhere"
             ));
         }
-        if self.contains(&line.key) {
+
+        let is_full = self.keys.len() >= REMEMBERED_KEYS_MAX;
+        let is_repeated = if is_full {
+            self.keys.contains(&digest(&line.key))
+        } else {
+            !self.keys.insert(digest(&line.key))
+        };
+        if is_repeated {
             return invalid(format!(
                 ": key {} is repeated; remove one",
                 quote(&line.key)
             ));
         }
 
-        if self.keys.len() < REMEMBERED_KEYS_MAX {
-            self.keys.insert(digest(&line.key));
-        } else if self.must_be_complete {
+        if is_full && self.must_be_complete {
             let problem = ": an import that deletes keys is limited to a million; import each subfolder by itself";
             return invalid(problem.to_owned());
         }
@@ -225,8 +242,8 @@ impl<'a> KeyFile<'a> {
         loop {
             let line = match self.buffered_line() {
                 Some(line) => line,
-                None if self.buffer.len() > LINE_BYTES_MAX => {
-                    let (number, kib) = (self.number + 1, LINE_BYTES_MAX / 1024);
+                None if self.buffer.len() > self.line_bytes_max => {
+                    let (number, kib) = (self.number + 1, self.line_bytes_max / 1024);
                     let message = format!("line {number} is longer than {kib} KiB");
                     return Err(AdminError::too_large(message));
                 }
@@ -245,7 +262,7 @@ impl<'a> KeyFile<'a> {
 
     fn buffered_line(&mut self) -> Option<BytesMut> {
         let new = self.buffer.get(self.searched..).unwrap_or_default();
-        let Some(end) = new.iter().position(|byte| *byte == b'\n') else {
+        let Some(end) = memchr::memchr(b'\n', new) else {
             self.searched = self.buffer.len();
             return None;
         };
@@ -297,12 +314,8 @@ fn parse_response(text: &Bytes) -> Result<Bytes, AdminError> {
     let list = response.kvs.map(RawValue::get);
     let elements: Vec<IgnoredAny> = serde_json::from_str(list.unwrap_or("[]")).map_err(invalid)?;
 
-    if response.more || response.count > elements.len() {
-        return Err(AdminError::unprocessable(format!(
-            "the file has only {} of the keys that were selected; write it without --limit, --count-only and filters",
-            elements.len()
-        )));
-    }
+    check_selection(elements.len(), response.count, response.more)
+        .map_err(AdminError::unprocessable)?;
     Ok(text.slice_ref(list.unwrap_or_default().as_bytes()))
 }
 
@@ -315,12 +328,12 @@ fn next_element(list: &mut Bytes) -> Option<Option<ParsedLine>> {
     }
 
     let start = &rest[..rest.len().min(LINE_BYTES_MAX)];
-    let mut elements = serde_json::Deserializer::from_slice(start).into_iter::<JsonLine>();
-    let element = elements.next()?.ok();
+    let mut elements = serde_json::Deserializer::from_slice(start).into_iter::<JsonLine<'_>>();
+    let element = elements.next()?.ok().and_then(JsonLine::decode);
 
     let end = list.len() - rest.len() + elements.byte_offset();
     list.advance(end);
-    Some(element.and_then(JsonLine::decode))
+    Some(element)
 }
 
 /// Returns a short form of a key, so that the memory for a file does not depend on the length of its keys.

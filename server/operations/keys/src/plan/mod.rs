@@ -166,7 +166,7 @@ async fn receive(
     let revision = comparison_revision(store, confirmed).await?;
     permit.update(|change| change.revision = revision);
 
-    let file = Box::new(KeyFile::new(upload, &permit, prefix, prune));
+    let file = Box::new(KeyFile::new(&store.member, upload, &permit, prefix, prune));
     let options = Options {
         overwrite: true,
         prune,

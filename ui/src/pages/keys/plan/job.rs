@@ -80,21 +80,26 @@ pub(super) enum ImportSource {
 }
 
 impl ImportSource {
-    /// Returns the keys under `prefix`, and the warnings about them.
-    async fn read(&self, prefix: &[u8]) -> Result<(Import, Vec<String>), ApiError> {
-        let (import, omission) = match self {
+    /// Returns the upload of the keys under `prefix`, and the warnings about them.
+    async fn read(&self, prefix: &[u8]) -> Result<(Vec<u8>, Vec<String>), ApiError> {
+        let mut upload = Vec::new();
+        let mut import = Import::new(&mut upload);
+
+        let omission = match self {
             Self::KeyFile(file) => {
-                let parsed = Import::read(&api::read_file(file).await?);
-                (
-                    parsed.map_err(|error| ApiError::unprocessable(error.to_string()))?,
-                    None,
-                )
+                let file = api::read_file(file).await?;
+                let read = kvorum_key_files::read(&mut &file[..], &mut import);
+                read.map_err(|error| ApiError::unprocessable(error.to_string()))?;
+                None
             }
-            Self::Files(selection) => (selection.read(prefix).await?, selection.describe_hidden()),
+            Self::Files(selection) => {
+                selection.read(prefix, &mut import).await?;
+                selection.describe_hidden()
+            }
         };
 
-        let warnings = omission.into_iter().chain(import.warnings()).collect();
-        Ok((import, warnings))
+        let warnings = omission.into_iter().chain(import.into_warnings()).collect();
+        Ok((upload, warnings))
     }
 }
 
@@ -258,8 +263,8 @@ impl Job {
                     keep_hidden: option && matches!(source, ImportSource::Files(_)),
                     ..ImportQuery::default()
                 };
-                let (import, warnings) = source.read(prefix).await?;
-                let compared = upload(&query, &import.upload).await?;
+                let (file, warnings) = source.read(prefix).await?;
+                let compared = upload(&query, &file).await?;
                 let plan = match compared.plan {
                     Some(plan) => plan,
                     None if compared.error.is_empty() => {
@@ -267,7 +272,7 @@ impl Job {
                     }
                     None => return Err(ApiError::unprocessable(compared.error)),
                 };
-                return Ok((plan, Prepared::File(query, import.upload.into(), warnings)));
+                return Ok((plan, Prepared::File(query, file.into(), warnings)));
             }
         };
         Ok((

@@ -5,7 +5,7 @@ mod new_directory;
 mod selection;
 
 use std::ffi::OsString;
-use std::io::{self, IsTerminal as _, Write};
+use std::io::{self, BufWriter, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
@@ -20,6 +20,8 @@ use crate::output::progress::Progress;
 use follow::FollowArgs;
 use new_directory::NewDirectory;
 use selection::Selection;
+
+const OUTPUT_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
@@ -77,20 +79,23 @@ impl ExportArgs {
             (yaml::START, yaml::END)
         };
         let mut start = Some(start);
+        let mut out = BufWriter::with_capacity(OUTPUT_BYTES, io::stdout());
 
         let result = self.download(|ParsedLine { line, marks, .. }| {
             let entry = if self.json {
-                line.to_marked_json(marks)
+                line.to_json(marks)
             } else {
                 yaml::entry(&line, true)
             };
-            write!(io::stdout(), "{}{entry}", start.take().unwrap_or_default())
+            out.write_all(start.take().unwrap_or_default().as_bytes())?;
+            out.write_all(entry.as_bytes())
         });
 
         if start.is_none() {
             // A file that ends after a key looks complete, and an import with --prune would delete the keys that it lacks.
             let end = if result.is_ok() { end } else { FAILED_EXPORT };
-            return result.and(io::stdout().write_all(end.as_bytes()).map_err(Into::into));
+            let written = out.write_all(end.as_bytes()).and_then(|()| out.flush());
+            return result.and(written.map_err(Into::into));
         }
         result
     }
@@ -125,14 +130,18 @@ struct Lines<F> {
 
 impl<F: FnMut(ParsedLine) -> io::Result<()>> Write for Lines<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
-            self.partial.extend_from_slice(part);
-            if part.ends_with(b"\n") {
-                let parsed = FileLine::parse(&std::mem::take(&mut self.partial))
-                    .ok_or_else(|| io::Error::other("the member has sent an invalid line"))?;
-                (self.accept)(parsed)?;
-            }
+        let mut rest = bytes;
+        while let Some(end) = memchr::memchr(b'\n', rest) {
+            self.partial.extend_from_slice(&rest[..end]);
+            let parsed = FileLine::parse(&self.partial)
+                .ok_or_else(|| io::Error::other("the member has sent an invalid line"))?;
+            (self.accept)(parsed)?;
+
+            self.partial.clear();
+            rest = &rest[end + 1..];
         }
+
+        self.partial.extend_from_slice(rest);
         Ok(bytes.len())
     }
 
