@@ -74,17 +74,17 @@ pub fn read_snapshot<S: ReadAt + Sync>(
     source: S,
     name: &str,
     trailer: ChecksumPolicy,
-    visit: impl FnMut(SnapshotItem) -> Result<(), StorageError>,
+    mut visit: impl FnMut(SnapshotItem) -> Result<(), StorageError>,
 ) -> Result<SnapshotSummary, StorageError> {
     if trailer == ChecksumPolicy::Ignored {
-        return read_entries(&source, name, visit);
+        return read_entries(&source, name, &mut visit);
     }
 
     thread::scope(|scope| {
         let checking = thread::Builder::new()
             .spawn_scoped(scope, || checked_len(&source, name, trailer))
             .map_err(|error| StorageError::io(name, "start a thread to verify", error))?;
-        let summary = read_entries(&source, name, visit);
+        let summary = read_entries(&source, name, &mut visit);
 
         // A wrong checksum explains any other error.
         let checked = checking.join();
@@ -93,10 +93,11 @@ pub fn read_snapshot<S: ReadAt + Sync>(
     })
 }
 
+/// Not generic, so that it is compiled once, and for speed even if the caller's crate is optimized for size.
 fn read_entries(
-    source: impl ReadAt,
+    source: &dyn ReadAt,
     name: &str,
-    mut visit: impl FnMut(SnapshotItem) -> Result<(), StorageError>,
+    visit: &mut dyn FnMut(SnapshotItem) -> Result<(), StorageError>,
 ) -> Result<SnapshotSummary, StorageError> {
     let mut file = BoltFile::open(source, name, ChecksumPolicy::Ignored)?;
     let buckets = file.buckets().to_vec();

@@ -201,15 +201,16 @@ impl StateStore {
     /// effect.
     pub fn flush(
         &self,
-        records: impl Iterator<Item = Record>,
+        mut records: impl Iterator<Item = Record>,
         metadata: &FlushMetadata,
     ) -> Result<FlushStats, StorageError> {
-        self.flush_with(records, metadata, false)
+        self.flush_with(&mut records, metadata, false)
     }
 
+    /// Not generic, so that it is compiled once, and for speed even if the caller's crate is optimized for size.
     fn flush_with(
         &self,
-        records: impl Iterator<Item = Record>,
+        records: &mut dyn Iterator<Item = Record>,
         metadata: &FlushMetadata,
         is_base: bool,
     ) -> Result<FlushStats, StorageError> {

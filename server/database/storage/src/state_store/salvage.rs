@@ -55,9 +55,9 @@ pub fn salvage(from: Arc<dyn Disk>, to: Arc<dyn Disk>) -> Result<LostRecords, St
     source.opened().pads_reads.store(true, Ordering::SeqCst);
 
     let mut reader = SalvageReader::new(source);
-    let records = std::iter::from_fn(|| reader.next_page()).flatten();
+    let mut records = std::iter::from_fn(|| reader.next_page()).flatten();
     let (target, _) = StateStore::open(to, StateStoreOptions::default())?;
-    let stats = target.flush_with(records, &metadata, base.is_some())?;
+    let stats = target.flush_with(&mut records, &metadata, base.is_some())?;
 
     reader.finish(total.saturating_sub(stats.records), rows)
 }

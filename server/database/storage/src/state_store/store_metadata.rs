@@ -25,10 +25,10 @@ impl StateStore {
     /// Returns the same errors as `flush`.
     pub fn flush_base(
         &self,
-        records: impl Iterator<Item = Record>,
+        mut records: impl Iterator<Item = Record>,
         metadata: &FlushMetadata,
     ) -> Result<FlushStats, StorageError> {
-        self.flush_with(records, metadata, true)
+        self.flush_with(&mut records, metadata, true)
     }
 
     /// Returns index and term of an installed state to which the log may not have been reset yet, for
