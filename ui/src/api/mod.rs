@@ -25,6 +25,7 @@ use kvorum_admin_api::{
     SetupLinkCheckResponse, SetupRequest, base64, endpoints,
 };
 use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::json;
 use kvorum_ui_logic::keys_url::{DELIMITER, KeysUrl};
 use kvorum_ui_logic::live::LiveState;
 use leptos::prelude::*;
@@ -276,7 +277,7 @@ fn post(url: &str, body: &JsValue) -> Result<Request, gloo_net::Error> {
 }
 
 fn parse_json<T: DeserializeOwned>(text: &str) -> Result<T, ApiError> {
-    serde_json::from_str(text).map_err(|_| ApiError {
+    json::parse(text).ok_or_else(|| ApiError {
         code: Some(ErrorCode::Internal),
         message:
             "Failed to parse the response. The member may have been upgraded; reload the page."
@@ -299,7 +300,7 @@ async fn read_body(response: Response) -> Result<String, ApiError> {
         return text.map_err(|_| ApiError::unreachable());
     }
 
-    let body: Option<ErrorBody> = text.ok().and_then(|text| serde_json::from_str(&text).ok());
+    let body: Option<ErrorBody> = text.ok().and_then(|text| json::parse(&text));
     let code = body.as_ref().map(|body| body.code);
     if code == Some(ErrorCode::SignInRequired) {
         report_doubt(SessionDoubt::Rejected);
@@ -391,9 +392,9 @@ fn open(live: RwSignal<LiveState>) {
 
     let on_message = Closure::<dyn FnMut(MessageEvent)>::new(move |message: MessageEvent| {
         let text = message.data().as_string().unwrap_or_default();
-        match serde_json::from_str::<OverviewEvent>(&text) {
-            Ok(event) => live.maybe_update(|live| live.apply(event, now_ms())),
-            Err(error) => leptos::logging::error!("event stream: {error}"),
+        match json::parse::<OverviewEvent>(&text) {
+            Some(event) => live.maybe_update(|live| live.apply(event, now_ms())),
+            None => leptos::logging::error!("failed to parse an event of the member"),
         }
     });
 

@@ -10,6 +10,7 @@ use kvorum_ui_logic::components::dialogs::confirm::form::{
 };
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use kvorum_ui_logic::pages::certificates::issued::abbreviate;
+use kvorum_ui_logic::sort::sort_by;
 use kvorum_ui_logic::text::bytes::shell_word;
 
 use crate::api;
@@ -192,7 +193,7 @@ pub(super) fn unidentified(clients: &[UnidentifiedClient]) -> DataTable {
 
     // By address, so that the rows of clients that keep trying do not change places.
     let mut rows: Vec<_> = clients.iter().map(row).collect();
-    rows.sort_by(|one, other| one.id.cmp(&other.id));
+    sort_by(&mut rows, |one, other| one.id.cmp(&other.id));
     DataTable {
         title: "Rejected before they were identified".to_owned(),
         columns: &["From", "Reason", "Attempts", "Last"],

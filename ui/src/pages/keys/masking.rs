@@ -8,6 +8,7 @@ use kvorum_ui_logic::components::dialogs::confirm::form::{
 };
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::icons::IconName;
+use kvorum_ui_logic::json;
 use kvorum_ui_logic::pages::keys::selected_key::Reveal;
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
@@ -72,7 +73,7 @@ fn form(config: &ClusterConfig) -> Form {
     let value = config
         .setting(MASKED_PREFIXES)
         .and_then(|setting| setting.value.as_deref());
-    let prefixes: Vec<String> = serde_json::from_str(value.unwrap_or("[]")).unwrap_or_default();
+    let prefixes: Vec<String> = json::parse(value.unwrap_or("[]")).unwrap_or_default();
 
     let field = FormField::multiline("prefixes", "Prefixes")
         .value(&prefixes.join("\n"))

@@ -16,6 +16,7 @@ use kvorum_ui_logic::components::dialogs::confirm::form::{
 };
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
+use kvorum_ui_logic::sort::sort_by;
 use leptos::prelude::*;
 
 use self::progress::{Phase, Progress};
@@ -206,7 +207,7 @@ fn members_table(plan: &UpgradePlan) -> DataTable {
 
     // By name, so that the rows stay in place while the restart order changes.
     let mut members: Vec<_> = plan.members.iter().collect();
-    members.sort_by(|a, b| a.name.cmp(&b.name));
+    sort_by(&mut members, |a, b| a.name.cmp(&b.name));
     DataTable {
         title: "Members".to_owned(),
         columns: &["Member", "Role", "Running", "Installed", "Status"],

@@ -4,6 +4,7 @@ use kvorum_admin_api::changes::{ChangeEntry, ChangeList, common_folder};
 use kvorum_admin_api::format;
 
 use crate::keys_url::KeysUrl;
+use crate::sort::{sort_by, sort_by_key};
 use crate::text::bytes;
 
 /// Returns the folder whose name the keys under `prefix` are shown without.
@@ -40,9 +41,9 @@ pub fn highlights(entries: &[ChangeEntry], limit: usize) -> Vec<ChangeEntry> {
     };
 
     let mut positions: Vec<usize> = (0..entries.len()).collect();
-    positions.sort_by_key(is_repeated);
+    sort_by_key(&mut positions, is_repeated);
     positions.truncate(limit);
-    positions.sort_unstable();
+    sort_by(&mut positions, usize::cmp);
     positions
         .iter()
         .map(|position| entries[*position].clone())
@@ -76,8 +77,9 @@ pub fn keep_highlights(list: &mut ChangeList, known: Option<ChangeList>, limit: 
     older.retain(|known| known.last_revision <= list.revision && is_new_author(known));
 
     list.entries.append(&mut older);
-    list.entries
-        .sort_by_key(|entry| std::cmp::Reverse(entry.last_revision));
+    sort_by_key(&mut list.entries, |entry| {
+        std::cmp::Reverse(entry.last_revision)
+    });
     list.entries = highlights(&list.entries, limit);
 }
 

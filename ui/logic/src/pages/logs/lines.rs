@@ -4,6 +4,7 @@ use kvorum_admin_api::{LogPage, MemberId, MemberReport, MemberResponse};
 
 use crate::charts::history::missing;
 use crate::charts::lines::member_name;
+use crate::sort::sort_by;
 
 /// Maximum number of retained lines. The download must fit into a data URL, which is limited to 2 MiB.
 const LINES_MAX: usize = 1000;
@@ -93,7 +94,7 @@ impl LogLines {
 
         if self.last_id > last_id {
             // The sort is stable, so lines with equal timestamps keep their order.
-            self.lines.sort_by(|a, b| a.time.cmp(&b.time));
+            sort_by(&mut self.lines, |a, b| a.time.cmp(&b.time));
             let excess = self.lines.len().saturating_sub(LINES_MAX);
             self.lines.drain(..excess);
         }

@@ -3,6 +3,7 @@
 use kvorum_admin_api::{CommitStages, MemberReport, SlowRequest, format};
 
 use crate::charts::lines::member_name;
+use crate::sort::sort_by;
 
 /// Maximum number of table rows.
 const ROWS_MAX: usize = 10;
@@ -22,7 +23,9 @@ pub fn merge(members: &[MemberReport<Vec<SlowRequest>>]) -> SlowRequestList {
             .map(move |request| (name.clone(), request))
     };
     let mut merged: SlowRequestList = members.iter().flat_map(member_requests).collect();
-    merged.sort_by(|(_, a), (_, b)| b.duration_ms.total_cmp(&a.duration_ms));
+    sort_by(&mut merged, |(_, a), (_, b)| {
+        b.duration_ms.total_cmp(&a.duration_ms)
+    });
     merged.truncate(ROWS_MAX);
     merged
 }

@@ -5,6 +5,7 @@ use kvorum_admin_api::{ByteString, WatchSummary, format};
 
 use super::cluster::describe_range;
 use crate::components::status::Status;
+use crate::sort::sort_by_key;
 
 /// The limit of the word, for a tooltip.
 pub const DELIVERED_HELP: &str = "Delivered means that the member has passed the change to the connection. Whether the \
@@ -68,7 +69,7 @@ pub fn covers(range: &WatchedRange, key: &[u8]) -> bool {
 /// Returns the instances with their status for the change at `revision`, those that lack it first.
 pub fn instances(range: &WatchedRange, revision: i64) -> Vec<(&WatchingInstance, Status)> {
     let mut instances = Vec::from_iter(&range.instances);
-    instances.sort_by_key(|instance| Progress::of(instance, revision));
+    sort_by_key(&mut instances, |instance| Progress::of(instance, revision));
 
     let instances = instances.into_iter();
     instances

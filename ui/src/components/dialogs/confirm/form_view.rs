@@ -7,6 +7,7 @@ use kvorum_ui_logic::components::dialogs::confirm::form::{
     CHECKED, FieldKind, Form, FormField, FormOutcome, FormValues,
 };
 use kvorum_ui_logic::components::form::sentence;
+use kvorum_ui_logic::json;
 use leptos::ev::{Event, MouseEvent, SubmitEvent};
 use leptos::html;
 use leptos::prelude::*;
@@ -136,7 +137,7 @@ fn create_input(form: &Arc<Form>) -> Input {
 
     let key = draft_key(&form.title);
     let saved: Option<Vec<Vec<String>>> =
-        tab_storage::load(&key).and_then(|text| serde_json::from_str(&text).ok());
+        tab_storage::load(&key).and_then(|text| json::parse(&text));
     if let Some(saved) = saved.filter(|saved| saved.len() == form.fields.len()) {
         input.set(saved);
     }
