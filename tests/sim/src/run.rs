@@ -108,6 +108,11 @@ fn is_bit_flip_panic(flipped: bool, violation: &Violation) -> bool {
 
 fn simulate(sim: &mut Simulation) -> Checked {
     sim.bootstrap()?;
+    run_and_check(sim)
+}
+
+/// Runs the workload, ends the faults, and checks that the cluster recovers with a correct history.
+fn run_and_check(sim: &mut Simulation) -> Checked {
     let ops = sim.config.params.ops;
     let workload_done = |w: &Simulation| {
         w.calls.records.len() as u64 >= ops && w.clients.iter().all(|c| c.call.is_none())
@@ -327,4 +332,59 @@ fn hash(store: &MvccStore) -> Result<u32, BackendError> {
     }
 
     Ok(hasher.finish())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STEP_US: u64 = 3_000_000;
+
+    /// Stops two voters and a learner when only the leader has applied the learner's promotion, and damages the leader's
+    /// log. Returns the number of recognized stalls, which depends on the damaged frame.
+    fn damage_log_during_promotion(seed: u64) -> Result<u64, Violation> {
+        let params = SimRequest {
+            seed,
+            ops: 0,
+            profile: Profile::Growth,
+            mutant: None,
+        };
+        let config = SimConfig {
+            members: 2,
+            arbiter: None,
+            faults: Vec::new(),
+            auto_promote: false,
+            ..SimConfig::draw(params)
+        };
+        let mut sim = Simulation::new(config, false);
+        let wait = |sim: &mut Simulation| sim.run_until(sim.now_us() + STEP_US, |_| false);
+
+        sim.bootstrap()?;
+        wait(&mut sim)?;
+        sim.change_members(Fault::AddLearner);
+        wait(&mut sim)?;
+        sim.start_new_members();
+        wait(&mut sim)?;
+
+        sim.change_members(Fault::Promote);
+        let end_us = sim.now_us() + STEP_US;
+        while sim.voters().len() < 3 && sim.now_us() < end_us {
+            sim.run_until(sim.now_us() + 1, |_| false)?;
+        }
+
+        let leader = sim.most_advanced().expect("no member was stopped");
+        for id in (1..=3).filter(|id| *id != leader) {
+            sim.stop(id, false);
+        }
+        sim.damage_log(Fault::LogBitFlip, leader)?;
+
+        run_and_check(&mut sim)?;
+        Ok(sim.stats.known_stalls)
+    }
+
+    #[test]
+    fn known_stall_is_recognized() {
+        let stalls = |seed| damage_log_during_promotion(seed).expect("no violation");
+        assert!((1..=20).any(|seed| stalls(seed) == 1));
+    }
 }

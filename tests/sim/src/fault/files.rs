@@ -67,7 +67,7 @@ impl Simulation {
     }
 
     /// Stops a member, or all of them, and damages its log. The members return in any order.
-    pub(super) fn damage_log(&mut self, fault: Fault, id: u64) -> Checked {
+    pub(crate) fn damage_log(&mut self, fault: Fault, id: u64) -> Checked {
         let up = self.up();
         if !self.tolerates_damage() || !up.contains(&id) {
             return Ok(());
