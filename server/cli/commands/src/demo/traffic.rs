@@ -14,7 +14,6 @@ use kvorum_proto::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, RangeRequest,
     RequestOp, TxnRequest, WatchCreateRequest, WatchRequest, WatchResponse,
 };
-use tokio_stream::StreamExt as _;
 
 use super::sample_data::Entry;
 use super::site::{Action, Service};
@@ -166,7 +165,8 @@ impl Application {
         };
         let requests: Vec<_> = self.service.watched().into_iter().map(create).collect();
 
-        let requests = tokio_stream::iter(requests).chain(tokio_stream::pending());
+        // The watches outlast the requests. While those are open, dropping the responses would not end the stream.
+        let requests = tokio_stream::iter(requests);
         Ok(client.watch().watch(requests).await?.into_inner())
     }
 
