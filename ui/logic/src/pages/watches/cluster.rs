@@ -93,10 +93,10 @@ impl ClusterWatches {
         all
     }
 
-    /// Explains the number of lagging watches. Members know what they have yet to send, but not what a client has read.
+    /// Explains the number of lagging watches.
     pub fn describe_backlog(&self) -> &'static str {
         if self.lagging.last().is_some_and(|lagging| *lagging > 0.0) {
-            "with events waiting to be sent"
+            "with unread events"
         } else if self.missing.is_empty() {
             "no backlog on the members"
         } else {
@@ -237,7 +237,7 @@ pub(super) mod tests {
 
         assert_eq!(describe(0.0, &[]), "no backlog on the members");
         assert_eq!(describe(0.0, &missing), "unknown for some members");
-        assert_eq!(describe(1.0, &missing), "with events waiting to be sent");
+        assert_eq!(describe(1.0, &missing), "with unread events");
     }
 
     #[test]
