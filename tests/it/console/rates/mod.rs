@@ -56,7 +56,7 @@ fn compare_history(member: &Member, span_s: u64, counted: &Counted) -> Result<()
     });
     let area = |line: &Line| -> f64 {
         let count = |(unix_ms, per_s): &(u64, Option<f64>)| {
-            Some((*per_s)? * intervals.get(&(unix_ms / 1000))?.covered_s)
+            Some((*per_s)? * intervals.range(unix_ms / 1000..).next()?.1.covered_s)
         };
         line.points.iter().filter_map(count).sum()
     };
