@@ -67,8 +67,14 @@ impl<'a> Side<'a> {
                 shifted_ms.saturating_sub(claimant.now_unix_ms())
             };
 
+            // A host without a hardware clock resumes at the time of its shutdown, which hides the length of its outage. If its
+            // clock is behind, only the current period is therefore dated correctly.
+            let is_behind = claimant.now_unix_ms().saturating_sub(now_ms) >= SKEW_MIN_MS;
+            let periods = member.served.iter();
+            let dated = periods.filter(|period| !is_behind || period.end_unix_ms == u64::MAX);
+
             let mut total_ms = 0_u64;
-            for period in &member.served {
+            for period in dated {
                 was_serving |= (period.start_unix_ms..period.end_unix_ms).contains(&replaced_ms);
 
                 let start_ms = period.start_unix_ms.max(replaced_ms);
@@ -250,10 +256,23 @@ mod tests {
         ];
 
         for (what, old, new, stopped) in cases {
-            for (old_skew, new_skew) in [(0, 0), (500, 0), (0, 500)] {
-                let old = dated(1, old, old_skew);
-                assert_stops(&[old.clone(), old, dated(2, new, new_skew)], stopped, what);
+            for skew in [0, 500] {
+                let old = dated(1, old, skew);
+                assert_stops(&[old.clone(), old, dated(2, new, 0)], stopped, what);
             }
+        }
+    }
+
+    #[test]
+    fn clock_that_has_stood_still_does_not_hide_an_outage() {
+        let cases: [(&str, Served<'_>, u64); 2] = [
+            ("seems to have restarted", &[(0, 1998), (1999, NOW)], 1),
+            ("never stopped", &[(0, NOW)], 2),
+        ];
+
+        for (what, old, stopped) in cases {
+            let (old, new) = (dated(1, old, 0), dated(2, &[(1001, NOW)], 500));
+            assert_stops(&[old.clone(), old, new], Some(stopped), what);
         }
     }
 
