@@ -88,6 +88,8 @@ pub(crate) struct FrameMonitor {
     unchecked: u32,
     /// True if a response has been sent since the last ping.
     has_responded: bool,
+    /// True while a header block of a response lacks its last frame.
+    owes_continuation: bool,
     last_stream: u32,
     last_at: Option<Instant>,
     strikes: u32,
@@ -161,6 +163,8 @@ impl FrameMonitor {
         let has_responded = &mut self.has_responded;
         self.sent.feed(bytes, |head| {
             *has_responded |= matches!(head.kind, DATA | HEADERS);
+            self.owes_continuation =
+                matches!(head.kind, HEADERS | CONTINUATION) && head.flags & END_HEADERS == 0;
         });
     }
 
@@ -169,12 +173,13 @@ impl FrameMonitor {
         std::mem::replace(&mut self.has_received, false)
     }
 
-    /// Encodes a ping, or `None` in the middle of another frame.
+    /// Encodes a ping, or `None` in the middle of another frame or of a header block, where it would be a protocol error.
     pub(crate) fn ping(&self) -> Option<[u8; HEAD_BYTES + 8]> {
         const PING_FRAME: [u8; HEAD_BYTES + 8] = [
             0, 0, 8, PING, 0, 0, 0, 0, 0, b'k', b'v', b'o', b'r', b'u', b'm', 0, 0,
         ];
-        (self.sent.head_len == 0 && self.sent.payload_bytes == 0).then_some(PING_FRAME)
+        let is_between_frames = self.sent.head_len == 0 && self.sent.payload_bytes == 0;
+        (is_between_frames && !self.owes_continuation).then_some(PING_FRAME)
     }
 
     /// Checks the pings since the last call. Returns `true` if there were too many.
@@ -275,6 +280,26 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn sends_no_ping_within_a_header_block() {
+        let block = [
+            frame(HEADERS, 0, 1, b"abc"),
+            frame(CONTINUATION, 0, 1, b"de"),
+            frame(CONTINUATION, END_HEADERS, 1, b"f"),
+        ]
+        .concat();
+        let (last, start) = block.split_last().expect("not empty");
+
+        let mut monitor = FrameMonitor::default();
+        for byte in start {
+            monitor.record_sent(&[*byte]);
+            assert_eq!(monitor.ping(), None);
+        }
+
+        monitor.record_sent(&[*last]);
+        assert!(monitor.ping().is_some());
     }
 
     #[test]
