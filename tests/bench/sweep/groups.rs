@@ -4,7 +4,7 @@
 use super::{
     calls, files,
     inputs::FULL_SIZE as ALL,
-    row::{Group, Row, call, own, page, pair, same, step},
+    row::{Group, Row, call, curl, own, page, pair, same, step},
     testbed::{CHANGE_FILES, Setup},
 };
 
@@ -36,15 +36,15 @@ const GRPC: &[Row] = &[
 #[rustfmt::skip]
 const CLUSTER: &[Row] = &[
     call("{} puts, 1 client", calls::puts::<1, 256>).of(500),
-    call("{} puts, 64 clients", calls::puts::<64, 256>).of(10_000),
+    call("{} puts, 64 clients", calls::puts::<64, 256>).of(5000),
     call("{} puts of 100 kB", calls::puts::<4, 100_000>).of(200),
     call("{} puts in transactions of 100", calls::transactions).of(20_000),
-    call("{} gets, 1 client", calls::gets).of(2000),
+    call("{} gets, 1 client", calls::gets).of(1000),
     call("{} connections with one get", calls::connections).of(200),
     call("9 lists of {} values of 5 kB", calls::lists).of(2000),
     call("delete a range of {} keys", calls::delete_range).of(20_000),
-    call("{} lease renewals, 1 client", calls::renewals).of(2000),
-    call("grant, use and revoke {} leases", calls::short_leases).of(1000),
+    call("{} lease renewals, 1 client", calls::renewals).of(1000),
+    call("grant, use and revoke {} leases", calls::short_leases).of(500),
     call("revoke a lease of {} keys", calls::revoke).of(10_000),
     call("create {} watchers", calls::watchers).of(3000),
     call("watch {} past events", calls::past_events).of(20_000),
@@ -53,11 +53,11 @@ const CLUSTER: &[Row] = &[
 /// In base64, `L2FwcC8=` to `L2FwcDA=` is the prefix `/app/`, and `L2FwcC9sYXN0` is `/app/last`.
 #[rustfmt::skip]
 const JSON: &[Row] = &[
-    same("{} gets, 1 client", r#"$CURL -d '{"key":"L2FwcC9sYXN0"}' "$GATEWAY/v3/kv/range?[1-$COUNT]""#).of(2000),
-    same("list {} keys", r#"$CURL -d '{"key":"L2FwcC8=","range_end":"L2FwcDA=","limit":'$COUNT} $GATEWAY/v3/kv/range"#).of(100_000),
-    same("watch {} past events", r#"until_line L2FwcC9sYXN0 $CURL -N -d '{"create_request":{"key":"L2FwcC8=","range_end":"L2FwcDA=","start_revision":1}}' $GATEWAY/v3/watch"#).of(ALL),
-    same("{} puts, 1 client", r#"$CURL -d '{"key":"L2FwcC9sYXN0","value":"MQ=="}' "$GATEWAY/v3/kv/put?[1-$COUNT]""#).of(500),
-    same("grant {} leases", r#"$CURL -d '{"TTL":600}' "$GATEWAY/v3/lease/grant?[1-$COUNT]""#).of(500),
+    curl("{} gets, 1 client", r#"$CURL -d '{"key":"L2FwcC9sYXN0"}' "$GATEWAY/v3/kv/range?[1-$COUNT]""#).of(1000),
+    curl("list {} keys", r#"$CURL -d '{"key":"L2FwcC8=","range_end":"L2FwcDA=","limit":'$COUNT} $GATEWAY/v3/kv/range"#).of(100_000),
+    curl("watch {} past events", r#"until_line L2FwcC9sYXN0 $CURL -N -d '{"create_request":{"key":"L2FwcC8=","range_end":"L2FwcDA=","start_revision":1}}' $GATEWAY/v3/watch"#).of(ALL),
+    curl("{} puts, 1 client", r#"$CURL -d '{"key":"L2FwcC9sYXN0","value":"MQ=="}' "$GATEWAY/v3/kv/put?[1-$COUNT]""#).of(500),
+    curl("grant {} leases", r#"$CURL -d '{"TTL":600}' "$GATEWAY/v3/lease/grant?[1-$COUNT]""#).of(500),
 ];
 
 #[rustfmt::skip]

@@ -5,7 +5,7 @@ use std::{fmt::Write as _, sync::Arc};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_test_support::Rng;
 
-/// Number of keys in the large store by default. They have about 77 MB.
+/// Number of keys in the large store by default. They have about 80 MB.
 pub(super) const FULL_SIZE: u64 = 300_000;
 pub(super) const STORE_PREFIX: &str = "/app/";
 /// The key that is written last.

@@ -34,6 +34,8 @@ enum Action {
         kvorum: &'static str,
         etcd: Option<&'static str>,
     },
+    /// A script that runs curl, whose memory says nothing about either server.
+    Curl(&'static str),
     Call(Function),
     /// A path of the console.
     Page(&'static str),
@@ -67,6 +69,10 @@ pub(super) const fn same(label: &'static str, script: &'static str) -> Row {
 pub(super) const fn pair(label: &'static str, kvorum: &'static str, etcd: &'static str) -> Row {
     let etcd = Some(etcd);
     Row::new(label, Action::Shell { kvorum, etcd })
+}
+
+pub(super) const fn curl(label: &'static str, script: &'static str) -> Row {
+    Row::new(label, Action::Curl(script))
 }
 
 /// A command that prepares later rows, and is not reported.
@@ -127,7 +133,7 @@ impl Row {
     pub(super) fn has_counterpart(&self) -> bool {
         matches!(
             self.action,
-            Action::Shell { etcd: Some(_), .. } | Action::Call(_)
+            Action::Shell { etcd: Some(_), .. } | Action::Curl(_) | Action::Call(_)
         )
     }
 
@@ -147,6 +153,10 @@ impl Row {
                 etcd: Some(etcd), ..
             } if !testbed.server.binary.is_kvorum() => testbed.shell(etcd, count),
             Action::Shell { kvorum, .. } => testbed.shell(kvorum, count),
+            Action::Curl(script) => Ok(Sample {
+                command_mib: None,
+                ..testbed.shell(script, count)?
+            }),
             Action::Call(function) => function(testbed, count),
             Action::Page(path) => testbed.open_page(path),
         }
