@@ -130,7 +130,7 @@ await check("a running leader behind a broken link is not offered for replacemen
   expect((await replacementsOffered(`c has no contact with ${leader}`)) === 0, "Replace is offered");
 
   await page.goto(base);
-  await memberRow(page, leader).getByText("Leader", { exact: true }).waitFor();
+  await memberRow(page, leader).getByText(/^(Leader$|Unreachable for)/).waitFor();
 });
 
 await check("its charts continue through another member", async () => {

@@ -162,6 +162,22 @@ mod tests {
     }
 
     #[test]
+    fn leader_of_the_others_is_no_follower() {
+        let mut members = ["a", "b", "c"].map(|id| member(id, MemberRole::Follower));
+        members[1].leader_id = Some(members[0].id);
+        let overview = Overview {
+            members: members.to_vec(),
+            ..Overview::default()
+        };
+
+        let states = members.map(|member| status(&overview, &member).1);
+        assert_eq!(
+            states,
+            ["Leader", "Follower, up to date", "Waiting for leader"]
+        );
+    }
+
+    #[test]
     fn describes_each_state() {
         let mut lagging = member("b", MemberRole::Follower);
         lagging.entries_behind = Some(1203);
