@@ -58,8 +58,7 @@ pub(crate) fn push_quoted(quoted: &mut String, bytes: &[u8]) {
                 '\t' => quoted.push_str("\\t"),
                 '\x0b' => quoted.push_str("\\v"),
                 ..' ' | '\x7f' => push_byte(quoted, c as u8),
-                // Rust and Go agree on which characters are printable, except for a few marks and spaces.
-                c if c.escape_debug().len() == 1 => quoted.push(c),
+                c if is_printable(c) => quoted.push(c),
                 c if u32::from(c) > 0xffff => quoted.push_str(&format!("\\U{:08x}", u32::from(c))),
                 c => quoted.push_str(&format!("\\u{:04x}", u32::from(c))),
             }
@@ -70,6 +69,12 @@ pub(crate) fn push_quoted(quoted: &mut String, bytes: &[u8]) {
     }
 
     quoted.push('"');
+}
+
+/// Returns `true` if Go prints a character beyond ASCII as it is.
+fn is_printable(c: char) -> bool {
+    // Rust agrees with Go, except that it escapes a combining mark at the start of a text.
+    c.escape_debug().len() == 1 || String::from_iter(['a', c]).escape_debug().count() == 2
 }
 
 fn push_byte(quoted: &mut String, byte: u8) {
@@ -194,6 +199,12 @@ mod tests {
         assert_eq!((read, rest), ([bytes, b"\xff"].concat(), ""));
         assert_eq!(unquote("\"open"), None);
         assert_eq!(unquote(r#""\q""#), None);
+    }
+
+    #[test]
+    fn quoting_keeps_combining_marks() {
+        let text = "\u{301}e\u{301}\u{e01}\u{e31}";
+        assert_eq!(quote(text.as_bytes()), format!("\"{text}\""));
     }
 
     #[test]
