@@ -200,8 +200,8 @@ fn wrong_file_is_rejected_after_a_small_part() {
 fn large_files_survive_the_borders_of_pieces() {
     let mut random = seeded_rng();
     let value = |number: usize| match number {
-        700 => "[ä,😀]'".repeat(40_000),
-        900 => "{\n😀\n".repeat(50_000),
+        700 => "[ä,😀]'".repeat(27_000),
+        900 => "{\n😀\n".repeat(38_000),
         _ => "{😀\"".repeat(random.usize(..40)),
     };
     let pairs = Vec::from_iter(

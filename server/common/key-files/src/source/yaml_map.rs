@@ -44,7 +44,7 @@ pub(super) fn read(
     let (start, skipped_scalars) = match context {
         Context::Start => (String::new(), 0),
         Context::Lines { indentation } => (" ".repeat(*indentation) + "'': ''\n", 2),
-        Context::Braces => ("--- {".to_owned(), 0),
+        Context::Braces => ("--- { ".to_owned(), 0),
     };
     let earlier_lines = text.line - 1 - start.matches('\n').count();
 
