@@ -133,7 +133,7 @@ fn tables(report: &TrafficReport) -> Vec<DataTable> {
     vec![clients, prefixes]
 }
 
-/// The traffic of members that no longer know their clients.
+/// The traffic of members that cannot report their clients.
 fn unattributed_row(report: &TrafficReport) -> Option<TableRow> {
     if report.unattributed_members.is_empty() {
         return None;
@@ -142,7 +142,7 @@ fn unattributed_row(report: &TrafficReport) -> Option<TableRow> {
     let members = report.unattributed_members.join(", ");
     let subject = Cell::Text(
         "Unknown".to_owned(),
-        format!("Details were lost with a stop of {members}"),
+        format!("through {members}, without details"),
     );
     Some(row(
         "?".to_owned(),
