@@ -93,7 +93,7 @@ impl Inspector {
                 diffs: Vec::new(),
                 outside,
             },
-            keys: entry.keys.into_iter().collect(),
+            keys: entry.into_keys(),
         }))
     }
 }

@@ -1,7 +1,6 @@
 //! Combines one user's changes in quick succession.
 
-use std::collections::BTreeMap;
-
+use foldhash::HashMap;
 use kvorum_admin_api::changes::{ChangeEntry, ENTRY_GAP_MS, common_folder};
 use kvorum_admin_api::{ByteString, ChangeAuthor};
 use kvorum_core::mvcc::stamp::ChangeStamp;
@@ -46,7 +45,7 @@ pub(super) struct Entry {
     pub(super) last: Origin,
     first_revision: i64,
     first_unix_ms: Option<u64>,
-    pub(super) keys: BTreeMap<Vec<u8>, KeySpan>,
+    keys: HashMap<Vec<u8>, KeySpan>,
 }
 
 impl Entry {
@@ -55,7 +54,7 @@ impl Entry {
             first_revision: last.revision,
             first_unix_ms: last.unix_ms,
             last,
-            keys: BTreeMap::new(),
+            keys: HashMap::default(),
         }
     }
 
@@ -87,12 +86,33 @@ impl Entry {
         }
     }
 
+    /// Returns the keys in their order.
+    pub(super) fn into_keys(self) -> Vec<(Vec<u8>, KeySpan)> {
+        let mut keys = Vec::from_iter(self.keys);
+        keys.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        keys
+    }
+
+    /// Returns the first keys in their order.
+    fn named_keys(&self) -> Vec<&Vec<u8>> {
+        let mut named: Vec<&Vec<u8>> = Vec::new();
+        for key in self.keys.keys() {
+            if named.get(NAMED_KEYS - 1).is_none_or(|last| key < *last) {
+                named.push(key);
+                named.sort_unstable();
+                named.truncate(NAMED_KEYS);
+            }
+        }
+        named
+    }
+
     pub(super) fn summary(&self, is_partial: bool) -> ChangeEntry {
         let count = |is_counted: fn(&&KeySpan) -> bool| {
             self.keys.values().filter(is_counted).count() as u64
         };
         let name = |key: &Vec<u8>| shortened(key);
-        let ends = self.keys.keys().next().zip(self.keys.keys().next_back());
+        let named = self.named_keys();
+        let ends = named.first().zip(self.keys.keys().max());
         let folder = ends.map_or(&[][..], |(first, last)| {
             common_folder(truncate_utf8(first, SHOWN_KEY_BYTES), last)
         });
@@ -106,7 +126,7 @@ impl Entry {
             changed: count(|key| key.existed && key.exists),
             added: count(|key| !key.existed && key.exists),
             deleted: count(|key| !key.exists),
-            keys: self.keys.keys().take(NAMED_KEYS).map(name).collect(),
+            keys: named.iter().copied().map(name).collect(),
             folder: ByteString::new(folder),
             is_partial,
         }
