@@ -77,13 +77,21 @@ impl Writer {
         let mut next = self
             .fill(&mut pending, &mut staged, comparison, permit)
             .await?;
-        while let Some(full) = next {
+        loop {
+            if staged.is_some() {
+                // The user may have lost the right to read these values since.
+                let source = comparison.source.copied().unwrap_or(&comparison.scope);
+                comparison.reader.check_read(source)?;
+            }
+            let Some(full) = next else {
+                return batch.finish(pending).await;
+            };
+
             // An error must not drop the write, whose result would then be unknown.
             let filling = self.fill(&mut pending, &mut staged, comparison, permit);
             let (applied, filled) = future::join(batch.apply_part(full), filling).await;
             next = applied.and(filled)?;
         }
-        batch.finish(pending).await
     }
 
     /// Adds steps until a transaction is full, and returns that. Returns `None` after the last step, or a stop.
@@ -99,12 +107,7 @@ impl Writer {
         loop {
             let step = match staged {
                 Some(_) if permit.is_stopping() => None,
-                Some(steps) => {
-                    // The user may have lost the right to read these values since.
-                    let source = comparison.source.copied().unwrap_or(&comparison.scope);
-                    comparison.reader.check_read(source)?;
-                    steps.next().transpose()?
-                }
+                Some(steps) => steps.next().transpose()?,
                 None => {
                     let difference = self.next_difference(comparison, permit).await?;
                     difference.map(|difference| difference.step)
