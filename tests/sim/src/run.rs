@@ -340,8 +340,8 @@ mod tests {
 
     const STEP_US: u64 = 3_000_000;
 
-    /// Stops two voters and a learner when only the leader has applied the learner's promotion, and damages the leader's
-    /// log. Returns the number of recognized stalls, which depends on the damaged frame.
+    /// Stops two voters and a learner when only the leader has applied the learner's promotion, and zeroes the end of the
+    /// leader's log. Returns the number of recognized stalls, which is 0 if the learner was promoted automatically.
     fn damage_log_during_promotion(seed: u64) -> Result<u64, Violation> {
         let params = SimRequest {
             seed,
@@ -376,7 +376,7 @@ mod tests {
         for id in (1..=3).filter(|id| *id != leader) {
             sim.stop(id, false);
         }
-        sim.damage_log(Fault::LogBitFlip, leader)?;
+        sim.damage_log(Fault::ZeroLogTail, leader)?;
 
         run_and_check(&mut sim)?;
         Ok(sim.stats.known_stalls)
