@@ -139,14 +139,42 @@ async fn copy_on_write_files_are_replaced_at_the_start() {
     assert_eq!(old.expect("reads continue").kvs[0].value, "kept");
 }
 
-/// Starts a member on a Btrfs that has copies of `files`. Those are copy-on-write, like the files of release 0.5.0.
+/// The user of a container is unknown on its host, so root cannot act as that user.
+#[test]
+#[ignore = "slow tier"]
+fn inspection_leaves_copy_on_write_files_to_their_owner() {
+    let dir = TestDir::new("inspected-btrfs");
+    let files = dir.path().join("files");
+    let mut member = Member::plain(&dir).in_dir(files.join("member")).started();
+    member.stop();
+    let Some(source) = create_btrfs(dir.path(), &files) else {
+        return;
+    };
+
+    let script = format!(
+        r#"mount {source} "$1"; chown -R 54321 "$1"; "$0" recover inspect --data-dir "$1/member" >&2; find "$1" -user 0"#
+    );
+    let mut command = Command::new("unshare");
+    command.args(["-m", "sh", "-ec", &script]);
+    let output = command.arg(kvorum_bin()).arg(&files).output();
+    let output = output.expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "");
+}
+
 fn start_on_btrfs(member: Member, files: &Path) -> Option<(Member, PathBuf)> {
+    let source = create_btrfs(member.dir().path(), files)?;
+    Some(start_on_mount(member, "-m", &source))
+}
+
+/// Returns the arguments that mount a Btrfs with copies of `files`. Those are copy-on-write, like the files of release 0.5.0.
+fn create_btrfs(dir: &Path, files: &Path) -> Option<String> {
     let mkfs = program_or_skip("mkfs.btrfs")?;
     if !can_unshare_or_skip("loop devices", "-m") {
         return None;
     }
 
-    let image = member.dir().path().join("image");
+    let image = dir.join("image");
     let created = File::create(&image).and_then(|file| file.set_len(512 << 20));
     created.expect("an image");
     let mut format = Command::new(mkfs);
@@ -154,8 +182,7 @@ fn start_on_btrfs(member: Member, files: &Path) -> Option<(Member, PathBuf)> {
     let formatted = format.output().expect("it runs");
     assert!(formatted.status.success(), "{formatted:?}");
 
-    let source = format!("-o loop '{}'", image.display());
-    Some(start_on_mount(member, "-m", &source))
+    Some(format!("-o loop '{}'", image.display()))
 }
 
 async fn check_full_btrfs(member: &Member, disk: &Path) {

@@ -15,7 +15,7 @@ use kvorum_core::state_machine::{restore_digests, restored_compact_revision};
 use super::{STATE, StoredIdentity};
 use crate::disk::Disk;
 use crate::error::StorageError;
-use crate::raft_log::{MayLose, RaftLog, RaftLogOptions, RecoveredLog};
+use crate::raft_log::{MayLose, RaftLog, RaftLogOptions, RecoveredLog, copy_on_write};
 use crate::state_store::{StateStore, StateStoreOptions, catch_panic};
 
 /// Memory limits of the key index and of its values, in bytes.
@@ -144,6 +144,7 @@ impl MemberFiles {
         } else {
             MayLose::Entries
         };
+        copy_on_write::replace_files(&*log_disk)?;
         let (log, mut recovered) =
             RaftLog::open_or_repair(log_disk, log_options, restored.term.0, may_lose)?;
         let start = RaftStart {

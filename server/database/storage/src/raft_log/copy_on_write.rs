@@ -8,13 +8,18 @@ use std::io;
 use super::recovery::SegmentListing;
 use super::{segment, sync_marker};
 use crate::disk::{Disk, OpenMode};
+use crate::error::StorageError;
 
 const CHUNK_BYTES: u64 = 1 << 20;
 
-/// Replaces the segments and the sync marker where necessary. The caller syncs the directory before it writes to them.
+/// Replaces the segments and the sync marker where necessary. Opening the log then syncs the directory.
+///
+/// Only the member may call this, because the copies belong to the caller. An offline command may run as another user.
 ///
 /// A file that cannot be copied, as on a full disk, stays as it is until the next start.
-pub(super) fn replace_files(disk: &dyn Disk, listing: &SegmentListing) {
+pub(crate) fn replace_files(disk: &dyn Disk) -> Result<(), StorageError> {
+    let listing = SegmentListing::read(disk)?;
+
     // The next start removes a file with this name.
     let temporary = segment::new_name(listing.next_id);
 
@@ -25,6 +30,7 @@ pub(super) fn replace_files(disk: &dyn Disk, listing: &SegmentListing) {
             let _ = disk.remove(&temporary);
         }
     }
+    Ok(())
 }
 
 fn replace_file(disk: &dyn Disk, name: &str, temporary: &str) -> io::Result<()> {

@@ -17,7 +17,7 @@
 //! the state store, and `recycler` manages segment files. `sync_marker` records how far the log was durable, and
 //! `repair` salvages a corrupt log.
 
-mod copy_on_write;
+pub(crate) mod copy_on_write;
 mod frame;
 mod last_index;
 mod reader;
@@ -262,7 +262,6 @@ impl RaftLog {
         let segment_bytes = options.aligned_segment_bytes();
         let mut listing = SegmentListing::read(&*disk)?;
         discard_unfinished(&*disk, &mut listing)?;
-        copy_on_write::replace_files(&*disk, &listing);
 
         // The previous process may have died between a rename and its sync. Make the listed names durable, or a power
         // failure could remove a segment that this process has appended to.
