@@ -79,7 +79,6 @@ const CTL: &[Row] = &[
     same("`del --prefix` of {} keys", "$CTL del --prefix /app/").of(ALL).writes(),
     SAVE_REVISION,
     same("`compaction --physical` of {} keys", "$CTL compaction --physical $(<revision)").of(ALL).writes(),
-    same("`defrag` after that", "$CTL defrag").writes(),
 ];
 
 const SAVE_REVISION: Row =
