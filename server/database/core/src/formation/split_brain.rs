@@ -67,17 +67,18 @@ impl<'a> Side<'a> {
                 shifted_ms.saturating_sub(claimant.now_unix_ms())
             };
 
-            // A host without a hardware clock resumes at the time of its shutdown, which hides the length of its outage. If its
-            // clock is behind, only the current period is therefore dated correctly.
-            let is_behind = claimant.now_unix_ms().saturating_sub(now_ms) >= SKEW_MIN_MS;
-            let periods = member.served.iter();
-            let dated = periods.filter(|period| !is_behind || period.end_unix_ms == u64::MAX);
+            // A host without a hardware clock resumes at the time of its shutdown. If its clock is behind, it may thus have been
+            // right before an outage, and the replacement may be as late as the claimant says.
+            let latest_ms = replaced_ms.max(claimant.replaced_unix_ms);
 
             let mut total_ms = 0_u64;
-            for period in dated {
-                was_serving |= (period.start_unix_ms..period.end_unix_ms).contains(&replaced_ms);
+            for period in &member.served {
+                was_serving |=
+                    period.start_unix_ms <= replaced_ms && latest_ms < period.end_unix_ms;
 
-                let start_ms = period.start_unix_ms.max(replaced_ms);
+                let is_current = period.end_unix_ms == u64::MAX;
+                let from_ms = if is_current { replaced_ms } else { latest_ms };
+                let start_ms = period.start_unix_ms.max(from_ms);
                 let length_ms = period.end_unix_ms.min(now_ms).saturating_sub(start_ms);
                 total_ms = total_ms.saturating_add(length_ms);
             }
@@ -265,14 +266,26 @@ mod tests {
 
     #[test]
     fn clock_that_has_stood_still_does_not_hide_an_outage() {
+        // By the clock that is right, the replacement was at 1500.
         let cases: [(&str, Served<'_>, u64); 2] = [
-            ("seems to have restarted", &[(0, 1998), (1999, NOW)], 1),
+            ("seems to have restarted", &[(0, 1490), (1491, NOW)], 1),
             ("never stopped", &[(0, NOW)], 2),
         ];
 
         for (what, old, stopped) in cases {
             let (old, new) = (dated(1, old, 0), dated(2, &[(1001, NOW)], 500));
             assert_stops(&[old.clone(), old, new], Some(stopped), what);
+        }
+    }
+
+    #[test]
+    fn copy_whose_clock_is_ahead_does_not_stop_a_cluster_that_has_paused_since() {
+        let old = dated(1, &[(0, 1990), (1991, NOW)], 0);
+        let copies: [(Served<'_>, u64); 2] = [(&[(1001, NOW)], 1), (&[(1999, NOW)], 500)];
+
+        for (served, skew) in copies {
+            let members = [old.clone(), old.clone(), dated(2, served, skew)];
+            assert_stops(&members, Some(2), "has paused");
         }
     }
 
