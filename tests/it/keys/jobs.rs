@@ -122,6 +122,13 @@ fn advice_in_results_and_errors_names_the_cluster_and_data_stays() {
     assert!(members.contains(&member.url()), "{members}");
 
     let quoted = "/f/`kvorum status`";
+    let prefix = format!("--prefix={quoted}");
+    member.issue(&dir.path().join("web"), "web", &[&prefix]);
+    for listing in [&["app", "list"][..], &["access"]] {
+        let printed = member.run_ok(listing);
+        assert!(printed.contains(quoted), "{printed}");
+    }
+
     member.run_ok(&["put", quoted, quoted]);
     for line in ["keys list /f/", "keys export /f/", "get --prefix /f/"] {
         let printed = run(&member, line).expect(line);

@@ -5,6 +5,7 @@ use kvorum_admin_api::instances::{Instance, UnidentifiedClient, describe_age};
 use kvorum_admin_api::{GrantedAccess, format};
 use kvorum_types::Timestamp;
 
+use crate::advice;
 use crate::cert::state_name;
 use crate::output::escape::escape_for_terminal;
 use crate::output::report::table;
@@ -13,7 +14,9 @@ use crate::output::report::table;
 pub(super) fn describe(response: &ApplicationsResponse) -> String {
     let applications = &response.applications;
     let summary = if applications.is_empty() {
-        "No applications. Create one with `kvorum app add NAME --prefix PREFIX`.\n".to_owned()
+        advice::complete(
+            "No applications. Create one with `kvorum app add NAME --prefix PREFIX`.\n",
+        )
     } else {
         summary(applications, response)
     };
@@ -22,7 +25,9 @@ pub(super) fn describe(response: &ApplicationsResponse) -> String {
     let instances = instances.flat_map(|application| &application.activity.instances);
     let instances = instances.chain(&response.other_instances);
     let errors = instances_table(
-        "Instances with errors (`kvorum app list NAME` shows all of an application)",
+        &advice::complete(
+            "Instances with errors (`kvorum app list NAME` shows all of an application)",
+        ),
         &Vec::from_iter(instances.filter(|instance| instance.last_error.is_some())),
     );
     let unidentified = unidentified_table(&response.unidentified);
