@@ -275,6 +275,7 @@ async fn scrape_with_all_features() -> String {
     let has_started = |text: &str| {
         text.contains("certificate=")
             && text.contains("kvorum_health_check_status")
+            && text.contains("kvorum_memory_used_bytes")
             && text.contains("kvorum_backup_last_verified_timestamp_seconds")
             && text.contains("kvorum_backup_archived_revision")
     };
