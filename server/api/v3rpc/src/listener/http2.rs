@@ -326,6 +326,7 @@ where
         }
 
         let mut ended = 0;
+        let mut has_received = false;
         loop {
             while ended < PASS_CALLS_MAX && self.calls.poll_ended(task).is_ready() {
                 ended += 1;
@@ -346,8 +347,13 @@ where
             self.peak_calls = self.peak_calls.max(open + started);
             ended = PASS_CALLS_MAX.min(ended + started);
 
-            // Stop if no call was started: a client can send an endless stream of other frames.
-            if is_full || started == 0 {
+            // The first read may have brought a message for an open stream, whose response then joins this write.
+            let is_first_read = !has_received && self.socket.take_received();
+            has_received |= is_first_read;
+            let may_respond = is_first_read && open > 0 && !self.socket.has_stopped_reading();
+
+            // Otherwise stop if no call was started: a client can send an endless stream of other frames.
+            if is_full || (started == 0 && !may_respond) {
                 break;
             }
         }
@@ -366,7 +372,7 @@ where
             return Poll::Ready(Err(io::Error::other("too many pings from client")));
         }
 
-        let has_received = socket.take_received();
+        has_received |= socket.take_received();
         self.read_check.poll(has_received, || socket.ping(), task);
         self.keepalive.has_received |= has_received;
 
