@@ -234,7 +234,7 @@ async fn rejected_clients_cause_messages_on_both_sides() {
     );
     let (server, client) = rejected(ours.trust_store(), &expired).await;
     assert!(
-        server.contains("expired at") && server.contains("kvorum app renew"),
+        server.contains("expired at") && server.contains("kvorum app add"),
         "{server}"
     );
     assert!(client.contains("expired"), "{client}");
