@@ -51,6 +51,7 @@ const TEST_SUPPORT: &[&str] = &[
     "kvorum-oracle",
     "kvorum-test-support",
     "kvorum-tests",
+    "kvorum-ui-logic",
     "workspace-hack",
 ];
 const ASYNC: &[&str] = &[
