@@ -15,6 +15,7 @@ mod keyspace;
 mod lease;
 mod load;
 mod measure;
+mod own_s3;
 mod process_stats;
 mod recorded;
 mod report;

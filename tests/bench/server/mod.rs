@@ -555,11 +555,13 @@ fn spawn(binary: &ServerBinary, slot: &MemberSlot) -> Result<Child> {
 /// Creates a command whose process the kernel kills when the benchmark dies, if `setpriv` is available.
 fn command_with_death_signal(program: &Path) -> Command {
     let setpriv = Path::new("/usr/bin/setpriv");
-    if !setpriv.exists() {
-        return Command::new(program);
+    let mut command = Command::new(program);
+    if setpriv.exists() {
+        command = Command::new(setpriv);
+        command.args(["--pdeathsig", "KILL", "--"]).arg(program);
     }
-    let mut command = Command::new(setpriv);
-    command.args(["--pdeathsig", "KILL", "--"]).arg(program);
+
+    crate::own_s3::hide_account(&mut command);
     command
 }
 

@@ -168,6 +168,7 @@ impl Testbed {
         let is_kvorum = self.server.binary.is_kvorum();
 
         let mut script = meter::script(&self.dir, text);
+        crate::own_s3::hide_account(&mut script);
         script
             .env("PATH", path)
             .env("COUNT", count.to_string())
