@@ -45,7 +45,7 @@ const CLUSTER: &[Row] = &[
     call("delete a range of {} keys", calls::delete_range).of(20_000),
     call("{} lease renewals, 1 client", calls::renewals).of(1000),
     call("grant, use and revoke {} leases", calls::short_leases).of(500),
-    call("revoke a lease of {} keys", calls::revoke).of(10_000),
+    call("revoke a lease of {} keys", calls::revoke).of(2000),
     call("create {} watchers", calls::watchers).of(3000),
     call("watch {} past events", calls::past_events).of(20_000),
 ];
