@@ -48,7 +48,7 @@ pub(crate) fn complete_for_ctl(
 
 /// Returns the command line `kvorum ARGUMENTS` with this process's connection, to print it on a line of its own.
 pub(crate) fn command(arguments: &str) -> String {
-    with_flags(&cli::command(), arguments, &own_flags().unwrap_or_default())
+    with_flags(&cli::parser(), arguments, &own_flags().unwrap_or_default())
 }
 
 fn own_flags() -> Option<ConnectionFlags> {
@@ -58,14 +58,14 @@ fn own_flags() -> Option<ConnectionFlags> {
     if matches!(matches.try_get_one::<String>("token"), Ok(Some(_))) {
         return None;
     }
-    if flag_name(&command, "login").is_some() {
-        return EndpointArgs::from_arg_matches(&matches)
+    if flag_name(command, "login").is_some() {
+        return EndpointArgs::from_arg_matches(matches)
             .ok()?
             .advice_flags()
             .ok();
     }
 
-    let data_dir = host_data_dir(&matches)?;
+    let data_dir = host_data_dir(matches)?;
     let has_member = [IDENTITY, ADMIN_SOCKET]
         .iter()
         .any(|name| data_dir.join(name).exists());
@@ -85,7 +85,7 @@ fn complete_with(text: &str, flags: impl FnOnce() -> Option<ConnectionFlags>) ->
     let Some(flags) = text.contains(START).then(flags).flatten() else {
         return text.to_owned();
     };
-    let parser = cli::command();
+    let parser = cli::parser();
 
     let mut completed = String::new();
     let mut rest = text;

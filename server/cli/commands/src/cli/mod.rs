@@ -3,8 +3,10 @@
 mod examples;
 mod help;
 
+use std::borrow::Cow;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use anyhow::{Context as _, Result};
 use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
@@ -71,19 +73,29 @@ pub(crate) struct ServeArgs {
     pub(crate) settings: SettingFlags,
 }
 
+/// The parser and the arguments of this process. Building the parser takes a third of a short command's time.
+static PARSED: OnceLock<(clap::Command, ArgMatches)> = OnceLock::new();
+
 /// Parses the command line. Exits the process after printing help or a usage error.
 pub(crate) fn parse() -> CliCommand {
     try_parse(std::env::args_os()).unwrap_or_else(|error| exit_with(error))
 }
 
-/// Returns the definition and the arguments of the subcommand that this process runs.
-pub(crate) fn invocation() -> Option<(clap::Command, ArgMatches)> {
-    let mut command = Cli::command();
-    let args = join_bool_values(std::env::args_os());
-    let mut matches = command.clone().try_get_matches_from(args).ok()?;
+/// Returns the definition of all commands.
+pub(crate) fn parser() -> Cow<'static, clap::Command> {
+    match PARSED.get() {
+        Some((parser, _)) => Cow::Borrowed(parser),
+        None => Cow::Owned(command()),
+    }
+}
 
-    while let Some((name, arguments)) = matches.remove_subcommand() {
-        command = command.find_subcommand(name)?.clone();
+/// Returns the definition and the arguments of the subcommand that this process runs.
+pub(crate) fn invocation() -> Option<(&'static clap::Command, &'static ArgMatches)> {
+    let (parser, all_matches) = PARSED.get()?;
+    let (mut command, mut matches) = (parser, all_matches);
+
+    while let Some((name, arguments)) = matches.subcommand() {
+        command = command.find_subcommand(name)?;
         matches = arguments;
     }
     Some((command, matches))
@@ -130,6 +142,8 @@ fn try_parse(args: impl Iterator<Item = OsString>) -> Result<CliCommand, clap::E
         .try_get_matches_from_mut(&args)
         .map_err(|error| kvorum_ctl::with_tip(error, &command, &args))?;
     let cli = Cli::from_arg_matches(&matches)?;
+    PARSED.get_or_init(|| (command, matches));
+
     Ok(cli.command.unwrap_or(CliCommand::Serve(ServeArgs {
         existing: false,
         settings: cli.settings,
