@@ -19,6 +19,7 @@ use crate::grpc::metadata::Metadata;
 use crate::limits::client::LimiterClasses;
 use crate::limits::limit_error::ClientLimitError;
 use crate::limits::receive::MessageLimits;
+use crate::log_limit::LogLimit;
 use crate::metrics::{ByteMetrics, ClientVersions, ServerMetrics};
 use crate::options::ListenerScope;
 use crate::options::ServerOptions;
@@ -54,6 +55,7 @@ pub(crate) struct IoContext {
     pub(crate) traffic: TrafficRecorder,
     pub(crate) detached_tasks: DetachedTasks,
     pub(crate) cert_connections: Rc<CertConnections>,
+    pub(crate) slow_request_log: LogLimit,
     versions: ClientVersions,
     /// Start time of the listener.
     started_at: Instant,
@@ -82,6 +84,7 @@ impl IoContext {
             bytes: Rc::new(ByteMetrics::new(&metrics, history)),
             traffic: handle.telemetry().traffic().new_recorder(),
             cert_connections: Rc::new(CertConnections::new(&handle, &options)),
+            slow_request_log: LogLimit::default(),
             versions: ClientVersions::new(&metrics),
             started_at: Instant::now(),
             is_ready: Cell::new(false),

@@ -21,6 +21,7 @@ mod grpc;
 mod http;
 mod limits;
 mod listener;
+mod log_limit;
 mod message_codec;
 mod metrics;
 mod options;

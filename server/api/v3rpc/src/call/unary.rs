@@ -453,12 +453,15 @@ fn with_deadline<T>(
 }
 
 fn warn_if_slow(cx: &IoContext, route: &Route, duration: Duration) {
-    if duration >= cx.options.slow_request {
+    if duration >= cx.options.slow_request
+        && let Some(suppressed) = cx.slow_request_log.take_suppressed(Instant::now())
+    {
         tracing::warn!(
             service = route.service,
             method = route.name,
             took_ms = duration.as_millis(),
             expected_ms = cx.options.slow_request.as_millis(),
+            suppressed,
             "request took too long"
         );
     }
