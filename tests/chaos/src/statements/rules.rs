@@ -19,7 +19,7 @@ impl Condition {
             // The first failure comes with the next snapshot, which the scenario takes every 20 s.
             Self::BackupsNotPruned      => row(Warning,  320.0, 15.0,  45.0),
             Self::ApplicationLacksFiles => row(Warning,  60.0,  15.0,  30.0),
-            // The rejected writes count toward the error rate for a minute.
+            // Writes that time out count toward the error rate for a minute.
             Self::DiskFull(_)           => row(Critical, 0.0,   15.0,  75.0),
             Self::SlowDisk(_)           => row(Warning,  60.0,  15.0,  75.0),
             Self::QuotaNearlyFull       => row(Warning,  0.0,   15.0,  20.0),

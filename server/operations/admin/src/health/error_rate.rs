@@ -13,15 +13,12 @@ const SECONDS_FAIL: usize = 20;
 const SECONDS_CLEAR: usize = 10;
 
 /// Returns `false` for an error that its client causes. That is no fault of the member, and counts for the client's instance.
+///
+/// `ResourceExhausted` is mostly a client's own limit. The limits of the member have their own checks.
 fn is_server_error(error: &&ErrorRate) -> bool {
     matches!(
         error.name(),
-        "Unknown"
-            | "DeadlineExceeded"
-            | "ResourceExhausted"
-            | "Internal"
-            | "Unavailable"
-            | "DataLoss"
+        "Unknown" | "DeadlineExceeded" | "Internal" | "Unavailable" | "DataLoss"
     )
 }
 

@@ -542,7 +542,7 @@ fn slow_disk_names_a_starved_cpu() {
 
 #[test]
 fn error_rate_requires_persistent_errors() {
-    let (canceled, denied, unavailable) = (1, 7, 14);
+    let (canceled, denied, at_its_share, unavailable) = (1, 7, 8, 14);
     let fails = |code: u8, percent: f64, seconds: usize| {
         let point = HistoryPoint {
             requests: RequestRates {
@@ -562,6 +562,7 @@ fn error_rate_requires_persistent_errors() {
     assert!(fails(unavailable, 6.0, 30));
     assert!(!fails(unavailable, 4.0, 30) && !fails(denied, 100.0, 60));
     assert!(!fails(unavailable, 100.0, 10) && !fails(canceled, 100.0, 60));
+    assert!(!fails(at_its_share, 100.0, 60));
 }
 
 #[test]
