@@ -24,8 +24,8 @@ use crate::state::store::SharedStore;
 
 /// How long a request waits for memory in a line that does not advance.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// Memory of a lease without keys on the leader, in bytes.
-const LEASE_BYTES: usize = 320;
+/// Memory of a lease without keys on a leader that is saving all leases to the backups, in bytes.
+const LEASE_BYTES: usize = 640;
 /// Number of leases up to which short ones are granted even if a pool is full, so that locks keep working.
 const ESSENTIAL_LEASES: usize = 2048;
 /// Number of leases that each user gets even if others have filled a pool.
