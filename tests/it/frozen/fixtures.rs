@@ -12,8 +12,9 @@ use kvorum_telemetry::history::availability::Moment;
 use kvorum_tests::cli::{output, succeeded};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
-use kvorum_tests::process::lock_tool_dir;
-use kvorum_tests::until::until;
+use kvorum_tests::process::{TestDir, lock_tool_dir};
+use kvorum_tests::tls::Files;
+use kvorum_tests::until::{WAIT_TIMEOUT, until, within};
 use kvorum_types::Timestamp;
 
 use crate::support::files::unpack_fixture;
@@ -32,12 +33,9 @@ fn check_content(member: &Member) {
     assert_eq!(keys, "compacted\nnew\nlast\nunflushed\nleased\nv\n");
 
     let leases = member.run_ok(&["ctl", "lease", "list"]);
-    let lease = leases.lines().last().expect("a lease");
-    assert_prints(
-        member,
-        &format!("ctl lease timetolive --keys {lease}"),
-        "[leased]",
-    );
+    let described = |lease| member.run_ok(&["ctl", "lease", "timetolive", "--keys", lease]);
+    let leases: String = leases.lines().skip(1).map(described).collect();
+    assert!(leases.contains("[leased]"), "{leases}");
 
     assert_prints(member, "ctl user get ada", "reader");
     assert_prints(member, "ctl role get reader", "shop/");
@@ -63,9 +61,41 @@ fn check_large_values(member: &Member) {
     }
 }
 
+/// Runs a command with the certificate of one of the fixture's users.
+fn run_as(member: &Member, user: &str, args: &[&str]) -> Result<String, String> {
+    let files = Files::in_dir(&member.dir().path().join("users"), user);
+    let mut command = member.host.kvorum(args);
+    command.arg(format!("--endpoints={}", member.url()));
+    succeeded(&output(command.args(files.flags())))
+}
+
+/// Checks what level 4 adds: declared users, a later password, a lifted revocation and the owner of a lease.
+fn check_access(member: &Member) {
+    until(|| run_as(member, "owner", &["put", "owned/key", "v"]));
+    run_as(member, "leaver", &["get", "last"]).expect_err("its section was deleted");
+
+    let access = member.run_ok(&["access"]);
+    let is_late_password = |line: &str| line.starts_with("late ") && line.contains(" password ");
+    assert!(access.lines().any(is_late_password), "{access}");
+    assert!(!member.run_ok(&["cert", "list"]).contains("user forgiven:"));
+
+    let lease = fs::read_to_string(member.dir().path().join("owned-lease")).expect("its ID");
+    let revoke = ["ctl", "lease", "revoke", lease.trim()];
+    let denial = run_as(member, "neighbor", &revoke).expect_err("it has another owner");
+    assert!(denial.contains("permission denied"), "{denial}");
+    run_as(member, "owner", &revoke).expect("its owner may revoke it");
+}
+
+/// Returns a member in the fixture's directory, with this file of declared users if the fixture has any.
+fn member_in(dir: &TestDir, name: &str, users: &str) -> Member {
+    let users = Some(dir.path().join(users)).filter(|file| file.exists());
+    Member::with_ca(dir, name).flags(users.map(|file| format!("--config={}", file.display())))
+}
+
+/// Restores on a host that still has the file with a deleted user.
 fn check_restore(fixture: &str, args: &[&str]) -> Member {
     let dir = unpack_fixture(fixture);
-    let member = Member::with_ca(&dir, "restored");
+    let member = member_in(&dir, "restored", "former-users.toml");
     let mut restore = member.cli_with_settings(args);
     succeeded(&output(restore.current_dir(dir.path()))).expect("restores");
 
@@ -77,7 +107,7 @@ fn check_restore(fixture: &str, args: &[&str]) -> Member {
 /// Opens the member of a level, which has recorded outages of these durations in milliseconds.
 fn check_data_directory(level: u64, outages_ms: &[u64]) -> Member {
     let dir = unpack_fixture(&format!("level-{level}"));
-    let mut member = Member::with_ca(&dir, "data");
+    let mut member = member_in(&dir, "data", "users.toml");
     member.run_ok(&["member", "verify"]);
     member.start();
 
@@ -229,4 +259,43 @@ fn level_3_snapshot_restores() {
 #[test]
 fn level_3_backup_restores() {
     check_large_values(&check_restore("level-3", FROM_BACKUPS));
+}
+
+#[test]
+fn level_4_data_directory_opens() {
+    let member = check_data_directory(4, &[730]);
+    check_large_values(&member);
+    check_access(&member);
+}
+
+/// An instance counts as failing only after a minute.
+#[test]
+#[ignore = "slow tier: long"]
+fn level_4_dismissal_still_hides_its_warning() {
+    let dir = unpack_fixture("level-4");
+    let member = member_in(&dir, "data", "users.toml").started();
+
+    let failure = within(2 * WAIT_TIMEOUT, Duration::from_secs(1), || {
+        run_as(&member, "stolen", &["get", "shop/"]).expect_err("it is revoked");
+        let applications = member.admin("GET /admin/v1/applications", None).text;
+        Some(applications)
+            .filter(|text| text.contains("is_dismissed"))
+            .ok_or("not failing yet")
+    });
+    let failure = failure.expect("it is reported");
+    assert!(failure.contains(r#""is_dismissed":true"#), "{failure}");
+}
+
+#[test]
+fn level_4_snapshot_restores() {
+    let member = check_restore("level-4", FROM_SNAPSHOT);
+    check_large_values(&member);
+    check_access(&member);
+}
+
+#[test]
+fn level_4_backup_restores() {
+    let member = check_restore("level-4", FROM_BACKUPS);
+    check_large_values(&member);
+    check_access(&member);
 }

@@ -51,11 +51,17 @@ fn fixture(level: u32) -> (Vec<u8>, u64, Content) {
             [11, 4],
             vec![1256],
         ),
-        _ => (
+        3 => (
             1_799_090_492,
             vec![0, 0, 0, 2, 4, 4, 4, 6, 6, 6, 6, 6, 6],
             [13, 5],
             vec![1192],
+        ),
+        _ => (
+            1_799_216_979,
+            [vec![4; 57], vec![6; 4]].concat(),
+            [61, 2],
+            vec![730],
         ),
     };
     let content = Content {
@@ -119,7 +125,7 @@ fn content_at(disk: &MemDisk, unix_s: u64) -> Content {
 
 #[test]
 fn every_fixture_keeps_its_charts_leader_changes_and_outages() {
-    for level in 1..=3 {
+    for level in 1..=4 {
         let (bytes, end_unix_s, expected) = fixture(level);
         let disk = disk_with(&bytes);
 
