@@ -323,6 +323,60 @@ async fn backups_of_a_copy_leave_a_healthy_cluster_unchanged() {
     assert!(signs_in(member, "root", "leaked-password").await);
 }
 
+fn revision(member: &Member) -> i64 {
+    let printed = run(member, &["get", "k", "-w", "json"]);
+    let response: serde_json::Value = serde_json::from_str(&printed).expect("JSON");
+    response["header"]["revision"].as_i64().expect("a revision")
+}
+
+/// A watcher that has seen a higher revision would miss changes without an error.
+#[test]
+#[ignore = "slow tier: long"]
+fn repeated_ways_back_never_lower_the_revision() {
+    let dir = TestDir::new("going-back-revision");
+    let BackedUpMember { mut member, .. } = BackedUpMember::start(&dir);
+    let first = format!("--revision={}", revision(&member));
+    let snapshot = dir.path().join("first.db").display().to_string();
+    run(&member, &["snapshot", "save", &snapshot]);
+    member.stop();
+    let first_disk = copy_disk(&member);
+    member.start();
+
+    let mut go_back = |way: &dyn Fn(&Member)| {
+        run(&member, &["put", "k", "later"]);
+        run(&member, &["backup", "now"]);
+        let seen = revision(&member);
+        member.stop();
+        way(&member);
+        member.start();
+        assert!(revision(&member) > seen, "{} {seen}", revision(&member));
+    };
+    let from_backups = |member: &Member| {
+        // Only the backups know the earlier restore.
+        fs::remove_dir_all(&member.data_dir).expect("deletes");
+        let source = ["--from=backups", "--recovery-key=recovery.key"];
+        restore(member, &[source, [&first, "--original-is-gone"]].concat());
+    };
+    go_back(&from_backups);
+    go_back(&from_backups);
+
+    // Only the replaced files know it.
+    let pki = format!("--pki-dir={}", first_disk.join("pki").display());
+    go_back(&|member| {
+        drop(restore(
+            member,
+            &["--from=first.db", &pki, "--original-is-gone"],
+        ))
+    });
+    go_back(&|member| {
+        let replaced = first_disk.join("replaced");
+        fs::create_dir(&replaced).expect("creates");
+        fs::rename(&member.data_dir, replaced.join("kept-1")).expect("moves");
+        fs::rename(&first_disk, &member.data_dir).expect("moves");
+        force_single(&member.data_dir);
+    });
+}
+
 /// 0.5.0 restores without raising the auth revision. So does this release, in a cluster without a CA and backups.
 #[test]
 #[ignore = "slow tier: long"]

@@ -84,8 +84,8 @@ pub(crate) struct RestoreArgs {
     /// Print the result of --dry-run as JSON
     #[arg(long, requires = "dry_run")]
     json: bool,
-    /// Amount to add to the revision so that clients detect the restore; 0 preserves the revision, and a snapshot file's
-    /// history within the retention
+    /// Amount to add to the highest known revision so that clients detect the restore; 0 preserves the revision, and a
+    /// snapshot file's history within the retention
     #[arg(long, value_name = "N", default_value_t = 1_000_000_000)]
     #[arg(value_parser = value_parser!(i64).range(0..=i64::MAX))]
     bump_revision: i64,

@@ -35,7 +35,7 @@ use super::initial_state::initial_metadata;
 use super::inspect::OfflineMember;
 use super::recovered_access::RecoveredAccess;
 use super::replay::Replay;
-use super::{OfflineError, random, rejected};
+use super::{OfflineError, bump_above, random, rejected};
 
 /// Reason of the fence that keeps a half-salvaged member from starting.
 const INTERRUPTED: &str = "`kvorum recover force-single` was interrupted: run it again";
@@ -49,7 +49,7 @@ pub struct ForceNewClusterOptions {
     pub other_survivors: Vec<LogPosition>,
     /// Confirms that no other member survived.
     pub sole_survivor: bool,
-    /// Amount added to the latest revision. All earlier history is marked as compacted.
+    /// Amount added to the highest known revision. All earlier history is marked as compacted.
     pub bump_revision: i64,
 }
 
@@ -101,7 +101,11 @@ pub fn force_new_cluster(options: &ForceNewClusterOptions) -> Result<ForcedClust
         survivor,
     )?;
     let cluster_id = ClusterId(random()?.max(1));
-    let forced = make_sole_member(files, replay, access, cluster_id, options.bump_revision)?;
+    let next_revision = match options.bump_revision {
+        0 => replay.store.current(),
+        bump => bump_above(replay.store.current(), &options.data_dir, bump)?,
+    };
+    let forced = make_sole_member(files, replay, access, cluster_id, next_revision)?;
     Marker::Fenced
         .clear(&options.data_dir)
         .and_then(|()| Marker::Replacement.clear(&options.data_dir))
@@ -211,7 +215,8 @@ pub fn remove_other_members(data_dir: &Path) -> Result<Option<ForcedCluster>, Of
 
     let cluster_id = files.identity.cluster_id;
     let replay = replay_log(&files)?;
-    make_sole_member(files, replay, RecoveredAccess::default(), cluster_id, 0).map(Some)
+    let (access, revision) = (RecoveredAccess::default(), replay.store.current());
+    make_sole_member(files, replay, access, cluster_id, revision).map(Some)
 }
 
 fn replay_log(files: &OfflineMember) -> Result<Replay, OfflineError> {
@@ -227,7 +232,7 @@ fn make_sole_member(
     mut replay: Replay,
     access: RecoveredAccess,
     cluster_id: ClusterId,
-    bump_revision: i64,
+    next_revision: i64,
 ) -> Result<ForcedCluster, OfflineError> {
     let old_cluster_id = files.identity.cluster_id;
     let member_id = files.identity.member_id;
@@ -239,10 +244,6 @@ fn make_sole_member(
         .count();
 
     let revision = replay.store.current();
-    let next_revision = revision
-        .checked_add(bump_revision)
-        .ok_or_else(|| rejected("--bump-revision: too large for this member"))?;
-
     let removed = other_members(&files, &replay.machine);
     let own = replay.machine.members().get(member_id).map(known_member);
     files.dir.replace_identity(StoredIdentity {

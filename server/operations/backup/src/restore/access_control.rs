@@ -36,6 +36,8 @@ pub(super) struct LatestAccess {
     /// The last CA of each timeline.
     pub(super) cas: Vec<CaState>,
     pub(super) checked: CheckedStates,
+    /// The highest revision of any timeline.
+    pub(super) revision: i64,
 }
 
 /// What a restore starts from.
@@ -56,6 +58,8 @@ pub struct RestoredAccess {
     pub(super) cluster_key: Option<ClusterKey>,
     /// Rows that record the restore for the backup service.
     pub(super) record_writes: Vec<MetadataWrite>,
+    /// The highest revision in the backups; 0 if none were read.
+    pub(super) saved_revision: i64,
     /// Access of the chosen or the latest state that the cluster does not get.
     pub withheld: Vec<String>,
     /// Ended access that returns because of [`AccessOptions::reinstates_users`].
@@ -77,6 +81,7 @@ impl RestoredAccess {
             site,
             cluster_key,
             record_writes: Vec::new(),
+            saved_revision: backups.as_ref().map_or(0, |backups| backups.revision),
             withheld: Vec::new(),
             reinstated: Vec::new(),
             warnings,

@@ -84,10 +84,12 @@ pub(super) async fn read(
         withhold_concurrent(site, &timelines, &mut latest, other).await;
     }
 
+    let revisions = site.catalog.entries().map(|entry| entry.revision);
     Ok(LatestAccess {
         state: latest.state,
         cas,
         checked,
+        revision: revisions.max().unwrap_or(0),
     })
 }
 

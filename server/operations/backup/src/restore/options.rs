@@ -6,6 +6,7 @@ use kvorum_pki::recovery_key::RecoveryKey;
 
 use super::access_control::RestoredAccess;
 use super::initial_cluster::InitialCluster;
+use crate::offline::{OfflineError, bump_above};
 
 /// Options of a restore.
 #[derive(Clone, Debug)]
@@ -24,7 +25,7 @@ pub struct RestoreOptions {
     pub token: String,
     /// Skip the SHA-256 check, for a file that was copied from a data directory.
     pub skip_hash_check: bool,
-    /// Amount added to the latest revision. If nonzero, all earlier history is marked as compacted.
+    /// Amount added to the highest known revision. If nonzero, all earlier history is marked as compacted.
     pub bump_revision: i64,
     /// `pki` directory of any member of the old cluster, to keep its CA. With `site`, its access decides instead.
     pub pki_dir: Option<PathBuf>,
@@ -35,6 +36,17 @@ pub struct RestoreOptions {
 impl RestoreOptions {
     pub(super) fn recovery_key(&self) -> Option<&RecoveryKey> {
         self.site.as_ref()?.recovery_key.as_ref()
+    }
+
+    /// Returns the first revision of a cluster whose data is at `revision`, or `None` if it keeps that one.
+    pub(super) fn bumped_revision(&self, revision: i64) -> Result<Option<i64>, OfflineError> {
+        if self.bump_revision <= 0 {
+            return Ok(None);
+        }
+
+        let site = self.site.as_ref();
+        let known = revision.max(site.map_or(0, |site| site.access.saved_revision));
+        bump_above(known, &self.data_dir, self.bump_revision).map(Some)
     }
 }
 

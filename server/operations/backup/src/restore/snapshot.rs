@@ -306,7 +306,8 @@ impl RestoreJob {
         } = summary.tables;
         job.auth.import_state(auth_enabled, auth_revision);
 
-        let revision = job.finish_history(&summary, options.bump_revision)?;
+        let bumped = options.bumped_revision(summary.revision)?;
+        let revision = job.finish_history(&summary, bumped);
         let salt = format!("/{:08x}/{}", summary.hash, summary.revision);
         let members = InitialMembers::new(&options.initial_cluster, &options.token, &salt);
         let own = members.own(&options.name, &options.peer_urls)?;
@@ -468,12 +469,8 @@ impl RestoreJob {
         self.last_record_revision = revision.main;
     }
 
-    /// Sets the compact revisions, and bumps the revision if requested. Returns the first revision of the cluster.
-    fn finish_history(
-        &mut self,
-        summary: &SnapshotSummary,
-        bump: i64,
-    ) -> Result<i64, OfflineError> {
+    /// Sets the compact revisions, and continues at the `bumped` one if there is one. Returns the first revision of the cluster.
+    fn finish_history(&mut self, summary: &SnapshotSummary, bumped: Option<i64>) -> i64 {
         let SnapshotTables {
             scheduled_compact,
             finished_compact,
@@ -487,15 +484,7 @@ impl RestoreJob {
 
         // Missing changes cannot be watched, so the history starts after them.
         compact = compact.max(Some(self.gap_to).filter(|gap_to| *gap_to > 1));
-        let mut revision = summary.revision;
-        if bump > 0 {
-            revision = revision
-                .checked_add(bump)
-                // Leave headroom for future revisions.
-                .filter(|revision| *revision <= i64::MAX / 2)
-                .ok_or_else(|| rejected("--bump-revision: too large for this snapshot"))?;
-            compact = Some(revision);
-        }
+        compact = bumped.or(compact);
 
         for (name, compact_revision) in [
             (META_SCHEDULED_COMPACT, compact),
@@ -507,7 +496,7 @@ impl RestoreJob {
             self.metadata_writes.extend(write);
         }
 
-        Ok(revision)
+        bumped.unwrap_or(summary.revision)
     }
 
     /// Writes the tables with this metadata, which makes the state the base of the log.
@@ -549,7 +538,7 @@ pub(crate) fn import_database(
 
     job.auth
         .import_state(summary.tables.auth_enabled, summary.tables.auth_revision);
-    job.finish_history(&summary, 0)?;
+    job.finish_history(&summary, None);
     let mut alarms = AlarmStore::default();
     for &(member_id, alarm) in &summary.tables.alarms {
         let request = AlarmRequest {
