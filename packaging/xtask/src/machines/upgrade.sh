@@ -1,6 +1,7 @@
 # The upgrade of a site from the previous release ($PREVIOUS_PACKAGE), under load and with the commands of the manual: one host,
-# failovers and swaps while the versions are mixed, the other hosts, a rollback, another upgrade, and its finalization. Finally
-# restores a backup that the previous release has written. The applications use etcd's own client ($ETCDCTL).
+# failovers and swaps while the versions are mixed, the other hosts, a rollback, another upgrade, its finalization, a power
+# failure, and a swap. Each step must keep the writes, leases, backups and notifications. Finally restores a point from before
+# the upgrade, and one from after it. The applications use etcd's own client ($ETCDCTL).
 
 finalize=$(block $manual/upgrade.md 'Finalize the upgrade' console)
 downgrade=$(block $manual/upgrade.md Downgrade console)
@@ -12,6 +13,10 @@ if [ "$old" = "$new" ]; then
 fi
 # Keys whose puts have succeeded on hosts that were swapped since.
 acknowledged=$dir/acknowledged
+# For each step's revision, the files REVISION.acknowledged and REVISION.stored.
+points=$dir/points
+# What the webhook has received, one line each.
+notifications=$dir/notifications
 # `check_access` keeps connecting with the revoked certificate of `stolen`, so a warning about that user is correct.
 healthy='kvorum status | tee /dev/stderr >/root/status
     grep "3 of 3 voters online" /root/status && ! grep -E "\((warning|critical)" /root/status | grep -v stolen'
@@ -19,7 +24,7 @@ healthy='kvorum status | tee /dev/stderr >/root/status
 cat >"$files/application" <<'END'
 #!/bin/sh -e
 # Reads its credentials once, then holds a lease, watches and writes. Fails as soon as the lease or the watch is lost.
-cp -r /var/lib/kvorum-clients/shop /root/shop
+cp -rT /var/lib/kvorum-clients/shop /root/shop
 . /root/client.env
 id=$(hostname)-$(date +%s)
 lease=$(etcdctl lease grant 60 | cut -d ' ' -f 2)
@@ -41,6 +46,28 @@ cat >"$files/client.env" <<'END'
 export ETCDCTL_ENDPOINTS=https://kv1.site:2379,https://kv2.site:2379,https://kv3.site:2379
 export ETCDCTL_CACERT=/root/shop/ca.crt ETCDCTL_CERT=/root/shop/shop.crt ETCDCTL_KEY=/root/shop/shop.key
 END
+cat >"$files/check_backups.py" <<'END'
+import json, sys
+backups = json.load(sys.stdin)
+print(backups)
+[period] = backups["ranges"]
+assert period["from_revision"] <= int(sys.argv[1]) and period["to_revision"] >= int(sys.argv[2])
+assert not backups.get("lost") and not backups["is_last_known"]
+END
+
+serve_webhook() {
+    python3 -u -c '
+import http.server, json, sys
+class Webhook(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        print(body["member"], body["status"], *(check["name"] for check in body["checks"]))
+        self.send_response_only(204)
+        self.end_headers()
+http.server.HTTPServer((sys.argv[1], 8080), Webhook).serve_forever()
+' "$network.1" >>"$notifications" &
+    servers="$servers $!"
+}
 
 install_release() {
     cp "$2" "$dir/$1/root/$package_name"
@@ -98,11 +125,56 @@ wait_for_writes() {
     done
 }
 
-# Fails unless host $1 has all keys of the file $2.
+# Sets $revision to a new one, and records what was acknowledged before it and what is stored at it.
+record_point() {
+    cat "$acknowledged" "$dir"/kv?/root/acknowledged >"$dir/expected"
+    revision=$(on kv1 'kvorum put /shop/marker yes -w json' | grep -o '"revision":[0-9]*' | cut -d : -f 2)
+    mv "$dir/expected" "$points/$revision.acknowledged"
+    on kv1 "kvorum get --prefix /shop/orders/ --rev $revision" >"$points/$revision.stored"
+}
+
+# Fails unless host $1 has all keys that were acknowledged before the revision $2.
 check_keys() {
-    on "$1" 'kvorum get --prefix /shop/orders/ --keys-only' >"$dir/stored"
-    test -s "$2"
-    if grep -vxFf "$dir/stored" "$2"; then return 1; fi
+    on "$1" 'kvorum get --prefix /shop/orders/' >"$dir/stored"
+    test -s "$points/$2.acknowledged"
+    if grep -vxFf "$dir/stored" "$points/$2.acknowledged"; then return 1; fi
+}
+
+# The long lease from before the upgrade still has its key, and the application may renew it.
+check_lease() {
+    on "$1" "cd $clients/shop
+        lease() { etcdctl --endpoints https://$1.site:2379 --cacert ca.crt --cert shop.crt --key shop.key lease \"\$@\" $long_lease; }
+        lease timetolive --keys | grep -q /shop/license
+        lease keep-alive --once >/dev/null"
+}
+
+# The backups cover one period, from the revision $1 or earlier to $2 or later, and have lost none.
+check_backups() {
+    retry_on kv2 "kvorum backup list --json | python3 /root/check_backups.py $1 $2"
+}
+
+# The member of host $1 can deliver a notification.
+check_channel() {
+    sent=$(grep -c "^$1 test" "$notifications" || true)
+    on "$1" 'kvorum notify test ops' >/dev/null
+    test "$(grep -c "^$1 test" "$notifications")" -gt "$sent"
+}
+
+# Waits until the webhook has been notified of the health check $1.
+wait_for_notification() {
+    timeout 180 sh -c 'until grep -qw "$0" "$1"; do sleep 0.5; done' "$1" "$notifications"
+}
+
+# Pauses the applications until each watch has delivered each write, which it must have done once.
+check_watches() {
+    for name in $hosts; do on $name 'touch /root/pause'; done
+    cat "$acknowledged" "$dir"/kv?/root/acknowledged >"$dir/expected"
+    for name in $hosts; do
+        cp "$dir/expected" "$dir/$name/root"
+        retry_on $name '! grep -vxFf /root/watched /root/expected'
+        on $name 'test -z "$(grep ^/shop/ /root/watched | sort | uniq -d)"; rm /root/pause'
+    done
+    echo 'machines: each watch delivered each write once'
 }
 
 # The member of host $1 serves the application's key, and rejects the revoked one.
@@ -141,19 +213,42 @@ check_site() {
     wait_for_member "kv3 .* $3 "
     wait_for_writes
 
-    cat "$acknowledged" "$dir"/kv?/root/acknowledged >"$dir/expected"
+    record_point
     for name in $hosts; do
         on $name 'systemctl is-active --quiet shop && kvorum get --prefix /shop/alive/$(hostname) | grep -qx yes'
-        check_keys $name "$dir/expected"
+        check_keys $name "$revision"
+        check_lease $name
+        check_channel $name
         check_charts $name
     done
     on_all check_access
-    echo "machines: $4; all $(wc -l <"$dir/expected") acknowledged writes exist"
+    check_backups "${old_revision:=$revision}" "$revision"
+    echo "machines: $4; all $(wc -l <"$points/$revision.acknowledged") acknowledged writes exist"
 }
 
+# Replaces all hosts, restores the revision $1, and reports it as $2.
+check_restore() {
+    on_all cut_power
+    on_all provision_new
+    admin kv2 "${restore%%#*} --revision $1"
+    retry_on kv2 "$healthy"
+    for name in $hosts; do
+        check_keys $name "$1"
+        cmp "$dir/stored" "$points/$1.stored"
+        check_access $name
+        check_lease $name
+        check_channel $name
+    done
+    echo "machines: restored $2, with all $(wc -l <"$points/$1.acknowledged") writes that were acknowledged by then"
+}
+
+rm -rf "$points"
+mkdir "$points"
+: >"$acknowledged"
+: >"$notifications"
 serve_names
 serve_s3
-: >"$acknowledged"
+serve_webhook
 (cd "$files" && eval "$create_secret")
 dpkg-deb --extract "$PREVIOUS_PACKAGE" "$dir/previous"
 (cd "$files" && PATH=$dir/previous/usr/bin:$PATH && eval "$create_backup_keys")
@@ -163,8 +258,10 @@ dpkg-deb --extract "$PREVIOUS_PACKAGE" "$dir/previous"
 } >"$files/kvorum.toml"
 
 provision_previous() { provision "$1" "$PREVIOUS_PACKAGE"; }
+provision_new() { provision "$1" "$package"; }
 on_all provision_previous
 retry_on kv2 "$healthy"
+admin kv1 "kvorum notify add ops --webhook http://$network.1:8080/kvorum"
 
 stop_member() { on "$1" 'systemctl stop kvorum'; }
 resume_member() { on "$1" 'systemctl start kvorum'; }
@@ -180,10 +277,10 @@ admin kv1 'mkdir stolen; kvorum app add stolen --prefix /shop/ --out-dir stolen
     kvorum cert revoke --user stolen' >/dev/null
 for root in "$files" "$dir/kv2/root" "$dir/kv3/root"; do cp -r "$dir/kv1/root/stolen" "$root"; done
 
+long_lease=$(admin kv1 '. ./client.env; etcdctl lease grant 86400' | cut -d ' ' -f 2)
+admin kv1 ". ./client.env; etcdctl put /shop/license yes --lease $long_lease" >/dev/null
+
 retry_on kv1 'kvorum backup now'
-wait_for_writes
-cat "$dir"/kv?/root/acknowledged >"$dir/backed-up"
-old_revision=$(on kv1 'kvorum put /shop/marker yes -w json' | grep -o '"revision":[0-9]*' | cut -d : -f 2)
 fill_charts
 check_site "$old" "$old" "$old" "formed a site of $old"
 
@@ -222,21 +319,32 @@ admin kv1 "$upgrade"
 admin kv1 "$finalize"
 admin kv1 '! kvorum status | grep "Feature level"'
 check_site "$new" "$new" "$new" 'upgraded again, and finalized'
+check_watches
 
-for name in $hosts; do on $name 'touch /root/pause'; done
-cat "$acknowledged" "$dir"/kv?/root/acknowledged >"$files/expected"
-for name in $hosts; do
-    cp "$files/expected" "$dir/$name/root"
-    retry_on $name '! grep -vxFf /root/watched /root/expected'
-    on $name 'test -z "$(grep ^/shop/ /root/watched | sort | uniq -d)"'
-done
-echo 'machines: each watch delivered each write once'
-
-for name in $hosts; do cut_power $name; done
-provision_new() { provision "$1" "$package"; }
-on_all provision_new
-admin kv2 "${restore%%#*} --revision $old_revision"
+wait_for_writes
+on_all cut_power
+: >"$notifications"
+on_all boot
 retry_on kv2 "$healthy"
-check_keys kv1 "$dir/backed-up"
-on_all check_access
-echo "machines: restored a backup of $old"
+on_all start_application
+check_site "$new" "$new" "$new" 'cut the power of all hosts'
+wait_for_notification outage
+
+make_leader kv3
+swap kv3 "$package"
+check_site "$new" "$new" "$new" "swapped the leader's host"
+wait_for_notification member-replaced
+check_watches
+# The leases of the applications that were cut off expire.
+retry_on kv2 'test "$(kvorum get --prefix /shop/alive/ | grep -cx yes)" = 3'
+
+# This compares all files in the target with the list of backups.
+admin kv1 'kvorum backup now'
+check_site "$new" "$new" "$new" 'found no gap in the backups'
+for file in "$points"/*.stored; do
+    admin kv1 "kvorum restore --recovery-key recovery.key --dry-run --json --revision $(basename "$file" .stored)" |
+        grep -q '"warnings": *\[\]'
+done
+
+check_restore "$old_revision" "a point of $old"
+check_restore "$revision" "a point of $new"
