@@ -85,6 +85,7 @@ fn restored_cluster_contacts_former_members_only_after_its_drill() {
     cluster.members[0].run_ok(&["backup", "setup", target, &key]);
     cluster.members[0].run_ok(&["backup", "now"]);
     cluster.admit(1, "learner");
+    cluster.members[1].wait_ready();
     let mut old = cluster.members;
     old.iter_mut().rev().for_each(Member::stop);
 
