@@ -16,6 +16,8 @@ const TONES: [&str; 7] = ["a", "b", "c", "d", "e", "f", "g"];
 const ERROR_TONES: [&str; 6] = ["e", "b", "d", "c", "f", "a"];
 /// A member counts as offline if its latest point is older than one step plus this many seconds.
 const DELAY_S: u64 = 5;
+/// A running member records a point at least this often, in seconds, and reports longer steps before they have ended.
+const RECORDED_STEP_MAX_S: u64 = 60;
 
 type Report = MemberReport<Vec<HistoryPoint>>;
 /// Reads one metric from a point.
@@ -253,12 +255,13 @@ impl<'a> Members<'a> {
         self.history.members.iter().find(is_leader).map(member_name)
     }
 
-    /// Returns the members' points, without the latest ones until every online member has reported them.
+    /// Returns the members' points, without the latest ones while another member's are still due.
     fn complete_points(self) -> impl Iterator<Item = &'a HistoryPoint> {
+        let patience_s = self.step_s().min(RECORDED_STEP_MAX_S) + DELAY_S;
         let latest = self
             .reports()
             .filter_map(|points| Some(points.last()?.unix_s))
-            .filter(|unix_s| !is_offline(self.history, *unix_s));
+            .filter(|unix_s| self.history.end_unix_s <= unix_s + patience_s);
         let complete_unix_s = latest.min().unwrap_or(u64::MAX);
 
         let points = self.reports().flatten();
@@ -463,6 +466,21 @@ mod tests {
                 (96_000, Some(4.0)),
                 (98_000, Some(4.0)),
             ]
+        );
+    }
+
+    #[test]
+    fn stopped_member_does_not_hide_a_long_interval() {
+        let history = HistoryResponse {
+            end_unix_s: 3360 + 120,
+            step_s: 3360,
+            ..history(vec![member("a", &[3360, 6720]), member("b", &[3360])])
+        };
+        let line = Members::new(&history, None).sum("gets", "b", &|point| Some(point.gets_per_s));
+
+        assert_eq!(
+            line.points,
+            [(3_360_000, Some(4.0)), (3_480_000, Some(2.0))]
         );
     }
 
