@@ -267,6 +267,31 @@ async fn rollback_restores_the_folder_and_nothing_else() {
 }
 
 #[tokio::test]
+async fn skipped_key_costs_no_log_entry() {
+    const KEYS: u64 = 5 * TXN_OPS_MAX as u64;
+    let console = console().await;
+    let (member, mut browser) = (&console.member, eve(&console).await);
+    let put_all = async |value: &[u8]| {
+        for number in 0..KEYS {
+            member.put(&format!("/app/{number}"), value).await;
+        }
+    };
+
+    put_all(b"old").await;
+    let request = rollback("/app/", member.handle.status().revision);
+    put_all(b"previewed").await;
+    let plan: KeyPlan = discreet(&browser.post(PLAN, request.clone()).await);
+    put_all(b"concurrent").await;
+
+    let before = member.handle.status().applied;
+    let ended = apply(&mut browser, &request, &plan, &[]).await;
+    let entries = member.handle.status().applied - before;
+
+    assert_eq!(ended.skipped, KEYS);
+    assert!(entries < KEYS, "{entries} entries");
+}
+
+#[tokio::test]
 async fn plan_needs_the_permissions_of_its_reads_and_writes() {
     let console = console().await;
     let member = &console.member;

@@ -87,11 +87,9 @@ impl<'a> Batch<'a> {
         }
 
         for step in &steps {
-            let is_conflict = if self.is_atomic {
-                self.modified(step).is_some()
-            } else {
-                !self.write(std::slice::from_ref(step)).await?
-            };
+            // This member has applied the rejected transaction, so its index shows the conflicts without a log entry for each.
+            let is_conflict = self.modified(step).is_some()
+                || !self.is_atomic && !self.write(std::slice::from_ref(step)).await?;
             if is_conflict {
                 self.conflicts += 1;
                 self.permit
