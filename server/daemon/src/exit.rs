@@ -35,6 +35,13 @@ pub enum ProcessExit {
 }
 
 impl ProcessExit {
+    /// Ends the process without running exit handlers, because threads of a member may still be running. After the handler
+    /// of AWS-LC, a thread's first request for random bytes aborts the process under glibc.
+    pub fn exit_process(self) -> ! {
+        crate::logging::flush();
+        signal_hook::low_level::exit(self.code().into())
+    }
+
     /// Returns the exit code. Failed checks return 1, as monitoring tools expect.
     pub(crate) fn code(self) -> u8 {
         match self {

@@ -60,17 +60,14 @@ pub fn serve(read: ReadSettings<'_>, requires_existing: bool) -> ProcessExit {
     host::systemd::limit_start(settings.timing.election_timeout);
 
     let free_space = FreeSpace::of(&settings.data_dir);
-    let exit = match startup::start(settings.clone(), read, requires_existing) {
+    match startup::start(settings.clone(), read, requires_existing) {
         Ok(started) => server::run(started, read).unwrap_or_else(|exit| exit),
         Err(ProcessExit::DiskFull) => shortage::wait_for_space(&settings.data_dir, free_space),
         Err(ProcessExit::AddressMissing(ip)) if awaits_network => {
             shortage::wait_for_address(ip, &settings, read)
         }
         Err(exit) => exit,
-    };
-
-    logging::flush();
-    exit
+    }
 }
 
 /// Prints one line per problem, and returns the exit status.

@@ -14,6 +14,6 @@ fn main() -> ExitCode {
         Outcome::Serve {
             read_settings,
             requires_existing,
-        } => kvorum_daemon::serve(&*read_settings, requires_existing).into(),
+        } => kvorum_daemon::serve(&*read_settings, requires_existing).exit_process(),
     }
 }

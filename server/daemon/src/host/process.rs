@@ -92,9 +92,7 @@ pub(crate) fn abort_on_panic() {
             .rsplit_once("/src/")
             .map_or(&*location, |(_, code)| code);
         if let Some(corruption) = panic_as_corruption(&format!("{message}, {code}")) {
-            let code = i32::from(exit_for_corruption(&corruption).code());
-            logging::flush();
-            std::process::exit(code);
+            exit_for_corruption(&corruption).exit_process();
         }
 
         error!(location, thread, "panic, this is a bug: {message}");
