@@ -268,6 +268,10 @@ impl PeerService {
         let certified = self.certified_member();
         let identity = self.state.identity();
         let removed = self.state.removed.read().clone();
+        let is_idle = self
+            .state
+            .local()
+            .is_some_and(|own| own.is_awaiting_replacement);
         let checked = handshake::check(&hello, kind, identity, &removed).and_then(|from| {
             // A removed member must not gain access by omitting its ID from the handshake.
             let from = from.or(certified.filter(|id| removed.contains(id)));
@@ -278,10 +282,6 @@ impl PeerService {
             if self.state.is_duplicate(&hello) {
                 return Err(Reason::Duplicate);
             }
-            let is_idle = self
-                .state
-                .local()
-                .is_some_and(|own| own.is_awaiting_replacement);
             if is_idle && kind != CallKind::Request {
                 return Err(Reason::AwaitingReplacement);
             }
@@ -291,8 +291,10 @@ impl PeerService {
         });
 
         // An unknown member of this cluster expects another one at this address, so this one may have been replaced.
+        // If a member that awaits its replacement called back, the notice of its removal could reach its successor.
         let sender = MemberId(hello.from);
         let may_be_replaced = checked == Err(Reason::WrongMember)
+            && !is_idle
             && certified.is_none_or(|certified| certified == sender)
             && self.state.peer(sender).is_none();
         if (checked.is_ok() || may_be_replaced)

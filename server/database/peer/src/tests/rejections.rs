@@ -17,7 +17,7 @@ use tonic::Request;
 use tonic::metadata::MetadataValue;
 
 use super::super::connection::{rejection, start_http};
-use super::super::{PeerEvent, PeerRequestError, own_build};
+use super::super::{LocalMember, PeerEvent, PeerRequestError, own_build};
 use super::harness::{TestMember, TestMemberConfig, eventually};
 
 /// Calls `to` as `from` with a changed handshake.
@@ -125,6 +125,22 @@ fn removed_member_is_notified_on_every_dial() {
     two.wait("reported on the next dial", removed);
     one.send(2, PeerChannel::Append, 1, 10);
     one.wait_unreachable(2);
+}
+
+#[test]
+fn member_that_awaits_its_replacement_does_not_call_back() {
+    let one = TestMemberConfig::new(1).start();
+    let two = TestMemberConfig::new(2).start();
+    let identity = two.peers.state.identity().expect("it has started");
+    two.peers.set_local_member(LocalMember {
+        is_awaiting_replacement: true,
+        ..LocalMember::request_only(identity)
+    });
+
+    let to_successor = rejected(&one, &two, |hello| hello.to = 3);
+
+    assert_eq!(to_successor, Some(Reason::WrongMember));
+    assert!(two.peers.state.peer(MemberId(1)).is_none());
 }
 
 #[test]
