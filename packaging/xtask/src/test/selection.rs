@@ -20,11 +20,12 @@ const HEAVY_TESTS: &[&str] = &[
 ];
 
 /// Tests that run alone. The scheduler divides the CPUs among threads, so beside the load tests of the fast tier and of
-/// `long`, the one thread of a browser's page would get too little time to show anything.
+/// `long`, the one thread of a browser's page would get too little time to show anything, and requests would time out.
 const EXCLUSIVE_TESTS: &[&str] = &[
     "arbiter::distant_arbiter_delays_no_commit",
     "browser::overview_shows_live_metrics",
     "browser::tour",
+    "ca::renewal::renewal_under_load_fails_no_request",
 ];
 
 /// Tests that the fast tier runs at [`SMALL_SCALE`], and the step `long` at their full size.
