@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_storage::{Disk as _, OpenMode, RealDisk};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
@@ -137,6 +138,28 @@ async fn copy_on_write_files_are_replaced_at_the_start() {
     check_full_btrfs(&member, &disk).await;
     let old = member.rpc().await.call(get("old")).await;
     assert_eq!(old.expect("reads continue").kvs[0].value, "kept");
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn creates_files_in_a_btrfs_directory_with_a_flag_for_compression() {
+    let dir = TestDir::new("compressed-btrfs");
+    let files = dir.path().join("files");
+    fs::create_dir(&files).expect("a directory");
+    let Some((_member, disk)) = start_on_btrfs(Member::plain(&dir), &files) else {
+        return;
+    };
+
+    let uncompressed = IFlags::from_bits_retain(0x400);
+    for (name, flag) in [("always", IFlags::COMPRESSED), ("never", uncompressed)] {
+        let folder = disk.join(name);
+        fs::create_dir(&folder).expect("a directory");
+        let opened = File::open(&folder).expect("the directory");
+        rustix::fs::ioctl_setflags(&opened, flag).expect("it takes the flag");
+
+        let file = RealDisk::new(folder).open("file", OpenMode::New);
+        assert!(!file.expect("it is created").is_copy_on_write(), "{name}");
+    }
 }
 
 /// The user of a container is unknown on its host, so root cannot act as that user.

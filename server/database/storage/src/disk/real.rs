@@ -18,6 +18,9 @@ const FILE_MODE: u32 = 0o600;
 /// `f_type` of Btrfs in statfs(2).
 const BTRFS_SUPER_MAGIC: rustix::fs::FsWord = 0x9123_683e;
 
+/// The flags of `chattr +c` and `chattr +m`, which a file inherits from its directory. rustix 1.1 lacks `FS_NOCOMP_FL`.
+const COMPRESSION_FLAGS: IFlags = IFlags::COMPRESSED.union(IFlags::from_bits_retain(0x400));
+
 /// rustix 1.1 defines `OFlags::DSYNC` as `O_SYNC`, which also commits the file system's journal with every write.
 const DSYNC: OFlags = OFlags::from_bits_retain(libc::O_DSYNC.cast_unsigned());
 
@@ -90,9 +93,10 @@ impl Disk for RealDisk {
 
         // A full disk could otherwise reject a write into space that the file has. Only an empty file takes the flag.
         if mode == OpenMode::New && file.is_copy_on_write() {
-            let flags = rustix::fs::ioctl_getflags(&file.0)?;
-            let flags = flags.difference(IFlags::COMPRESSED).union(IFlags::NOCOW);
+            // Btrfs rejects it while the file has a flag for compression, even if the same call clears that.
+            let flags = rustix::fs::ioctl_getflags(&file.0)?.difference(COMPRESSION_FLAGS);
             rustix::fs::ioctl_setflags(&file.0, flags)?;
+            rustix::fs::ioctl_setflags(&file.0, flags.union(IFlags::NOCOW))?;
         }
         Ok(Arc::new(file))
     }
