@@ -10,7 +10,7 @@ use kvorum_admin_api::applications::{
 use kvorum_admin_api::{Empty, GrantedAccess, JoinTokenRole, UsersResponse, endpoints};
 use kvorum_core::auth::{ROOT_ROLE, ROOT_USER};
 
-use super::{find, warn_if_unenforced};
+use super::find;
 use crate::client::{AdminClient, EndpointArgs};
 use crate::credentials::Holder;
 use crate::output::escape::escape_for_terminal;
@@ -150,7 +150,6 @@ impl Holder for AccessArgs {
             read_only: self.read_only,
         };
         let Empty {} = client.call(endpoints::GrantApplicationAccess, &request)?;
-        warn_if_unenforced(&client.get(endpoints::ListApplications)?);
         Ok(())
     }
 

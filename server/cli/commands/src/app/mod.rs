@@ -148,6 +148,10 @@ fn add(args: AddArgs) -> Result<String> {
         "{} exists, so this application uses a password\nAdd --password, or specify another --out-dir for a certificate",
         file.display()
     );
+
+    if args.access.keys().is_some() {
+        warn_if_unenforced(&response);
+    }
     args.issue.run(&args.access)
 }
 
