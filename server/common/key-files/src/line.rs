@@ -169,7 +169,12 @@ impl FileLine {
 
 /// Returns `true` for white space and comments.
 pub fn is_blank(line: &[u8]) -> bool {
-    matches!(line.trim_ascii(), [] | [b'#', ..])
+    match line.trim_ascii() {
+        [] => true,
+        // In YAML, a carriage return ends a comment too, so keys may follow it.
+        [b'#', comment @ ..] => !comment.contains(&b'\r'),
+        _ => false,
+    }
 }
 
 /// Checks that the output of etcdctl has as many `elements` as its request has selected.
