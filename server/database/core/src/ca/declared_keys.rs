@@ -128,7 +128,7 @@ impl CaState {
         self.is_serial_revoked(&section_serial(key))
     }
 
-    /// Returns `true` if an edit has reduced the rights in this section of `key`, and none has set them again.
+    /// Returns `true` if an edit has reduced or deleted the rights in this section of `key`, and none has set them again.
     #[must_use]
     pub fn has_outdated_rights(&self, key: &DeclaredKey, section: &UserSection) -> bool {
         self.is_serial_revoked(&rights_serial(key, section))
@@ -218,6 +218,9 @@ impl CaState {
             if let Some(mut key) = self.declared_key(section).filter(|_| is_deleted).cloned() {
                 key.lost_by.push(member.0);
                 self.remove_section(&key, now_unix_s);
+
+                // The section may be added again with lesser rights, which an old file must not extend.
+                self.record_edit(&rights_serial(&key, section), now_unix_s);
                 self.put_declared_key(key);
             }
         }

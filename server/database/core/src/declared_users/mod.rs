@@ -31,7 +31,7 @@ pub enum Denial {
     KeyInUse,
     /// The files have another key for this name, or another name for this key.
     Conflict,
-    /// All files that have it give rights that an edit has since reduced.
+    /// All files that have it give rights that an edit has since reduced or deleted.
     Outdated,
 }
 

@@ -329,6 +329,23 @@ fn old_file_does_not_undo_a_demotion() {
 }
 
 #[test]
+fn old_file_does_not_extend_a_section_that_was_added_again() {
+    let observer = [section("carol", 1, DeclaredRole::Observer, &[])];
+    let mut cluster = Cluster::new(&carol(1));
+    cluster.edit(1, &[]);
+    cluster.edit(1, &observer);
+    assert_eq!(cluster.access(1).as_deref(), Some("observer access"));
+
+    // A spare replaces the only member with the current file.
+    cluster.members.retain(|id| *id != 1);
+    cluster.join(4, &carol(1));
+    assert_eq!(cluster.access(1), None);
+
+    cluster.edit(4, &observer);
+    assert_eq!(cluster.access(1).as_deref(), Some("observer access"));
+}
+
+#[test]
 fn reverted_member_does_not_undo_its_own_demotion() {
     let observer = [section("carol", 1, DeclaredRole::Observer, &[])];
     let mut cluster = Cluster::new(&carol(1));
@@ -351,8 +368,9 @@ fn lift_excuses_only_the_revocation_that_it_has_ended() {
     let mut removed_again = lifted.clone();
     removed_again.edit(1, &[]);
 
+    // A deletion revokes the section and its rights.
     let missed = |other: &Cluster| lifted.ca.missed_revocations(&other.ca, &[].into()).len();
-    assert_eq!([missed(&removed), missed(&removed_again)], [0, 1]);
+    assert_eq!([missed(&removed), missed(&removed_again)], [0, 2]);
 }
 
 #[test]

@@ -26,7 +26,7 @@ pub(super) fn describe_denials(
         let reason = match decide(key, ca, auth).err()? {
             Denial::Removed | Denial::Conflict => return None,
             Denial::Revoked => describe_revocation(key, ca),
-            Denial::Outdated => "this file is from before its rights were reduced. Install the current file; to give it these \
+            Denial::Outdated => "this file is from before its rights were changed. Install the current file; to give it these \
                  rights, delete the section, reload, and add it again"
                 .to_owned(),
             Denial::NameInUse => format!(
