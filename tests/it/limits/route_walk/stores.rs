@@ -146,11 +146,13 @@ async fn write_locks(rpc: &Rpc) -> i64 {
 
 async fn open_watchers(rpc: &Rpc) -> Vec<Duplex<pb::WatchRequest>> {
     let mut streams = Vec::new();
-    for stream_number in 0..10 {
+    for stream_number in 0..34 {
+        // The report of deliveries omits long keys.
+        let width = if stream_number < 4 { 500 } else { 20 };
         let mut stream = rpc.open();
         for number in 0..500 {
             let request = pb::WatchCreateRequest {
-                key: format!("{FOLDER}{stream_number}/{number:0500}/key").into(),
+                key: format!("{FOLDER}{stream_number}/{number:0width$}/key").into(),
                 ..Default::default()
             };
             stream.create(request).await;

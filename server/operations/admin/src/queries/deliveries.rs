@@ -17,9 +17,21 @@ const INSTANCES_MAX: usize = 2000;
 /// Start and end, as in a watch request.
 type Range = (Vec<u8>, Vec<u8>);
 
+/// A range and an instance that watches it. Single keys sort last, so they are the first to be left out.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct WatchingId {
+    is_single_key: bool,
+    range: Range,
+    user: String,
+    address: Option<IpAddr>,
+}
+
 /// One watch for each range and instance.
 #[derive(Default)]
-struct Merged(BTreeMap<Range, BTreeMap<(String, Option<IpAddr>), WatchingInstance>>);
+struct Merged {
+    instances: BTreeMap<WatchingId, WatchingInstance>,
+    is_truncated: bool,
+}
 
 impl Merged {
     /// An open watch replaces one that has ended, because its instance has come back, perhaps through another member.
@@ -33,16 +45,22 @@ impl Merged {
             gone_ms => (gone_ms, Reverse(false), 0),
         };
 
-        let id = (new.user.clone(), new.address.parse().ok());
-        let instances = self.0.entry(range).or_default();
-        let known = instances.remove(&id);
+        let id = WatchingId {
+            is_single_key: range.1.is_empty(),
+            range,
+            user: new.user.clone(),
+            address: new.address.parse().ok(),
+        };
+        let known = self.instances.remove(&id);
         let watches = new.watches + known.as_ref().map_or(0, |known| known.watches);
         let kept = known
             .filter(|known| rank(known) <= rank(&new))
             .unwrap_or(new);
-        instances.insert(id, WatchingInstance { watches, ..kept });
+        self.instances
+            .insert(id, WatchingInstance { watches, ..kept });
     }
 
+    /// Adds a watch of this member. It never keeps more than the report has room for, however many watches there are.
     fn add_watch(
         &mut self,
         user: &str,
@@ -69,17 +87,30 @@ impl Merged {
             (status.first_key.to_vec(), status.range_end.to_vec()),
             instance,
         );
+
+        if self.instances.len() > INSTANCES_MAX {
+            self.instances.pop_last();
+            self.is_truncated = true;
+        }
     }
 
     fn into_ranges(self) -> Vec<WatchedRange> {
-        let ranges = self
-            .0
+        let mut ranges: BTreeMap<Range, Vec<WatchingInstance>> = BTreeMap::new();
+        for (id, instance) in self.instances {
+            // Most ranges have one instance.
+            let instances = ranges
+                .entry(id.range)
+                .or_insert_with(|| Vec::with_capacity(1));
+            instances.push(instance);
+        }
+
+        let ranges = ranges
             .into_iter()
             .map(|((key, end), instances)| WatchedRange {
                 key: ByteString::new(&key),
                 range_end: (!end.is_empty()).then(|| ByteString::new(&end)),
                 latest: None,
-                instances: instances.into_values().collect(),
+                instances,
             });
         ranges.collect()
     }
@@ -99,20 +130,9 @@ pub(crate) fn report(member: &MemberHandle) -> Deliveries {
         merged.add_watch(&watch.user, watch.address, &watch.status, Some(gone_ms));
     }
 
-    // Single keys are the first to be left out.
-    let mut ranges = merged.into_ranges();
-    ranges.sort_by_key(|range| range.range_end.is_none());
-    let mut is_complete = list.total <= WATCHES_MAX as u64;
-    let mut space = INSTANCES_MAX;
-    for range in &mut ranges {
-        is_complete &= range.instances.len() <= space;
-        range.instances.truncate(space);
-        space -= range.instances.len();
-    }
-
-    ranges.retain(|range| !range.instances.is_empty());
+    let is_complete = list.total <= WATCHES_MAX as u64 && !merged.is_truncated;
     Deliveries {
-        ranges,
+        ranges: merged.into_ranges(),
         is_complete,
     }
 }
@@ -148,7 +168,37 @@ pub fn merge(members: &[MemberReport<Deliveries>]) -> Deliveries {
 
 #[cfg(test)]
 mod tests {
+    use kvorum_core::watch::{StreamId, WatcherKey, WatcherLag};
+
     use super::*;
+
+    #[test]
+    fn leak_of_watches_takes_no_more_than_the_report_and_displaces_no_prefix() {
+        let status = |key: String, range_end: &'static str| WatcherStatus {
+            key: WatcherKey(1),
+            stream: StreamId(1),
+            first_key: key.into(),
+            range_end: range_end.into(),
+            first_revision: 1,
+            created_ms: 0,
+            events: 0,
+            sent_revision: 1,
+            lag: WatcherLag::default(),
+            is_lagging: false,
+        };
+        let leaked = (0..2 * INSTANCES_MAX).map(|number| status(format!("a/{number}"), ""));
+
+        let mut merged = Merged::default();
+        for status in leaked.chain([status("b/".to_owned(), "b0")]) {
+            merged.add_watch("app", IpAddr::from([10, 0, 0, 1]), &status, None);
+            assert!(merged.instances.len() <= INSTANCES_MAX);
+        }
+
+        assert!(merged.is_truncated);
+        let ranges = merged.into_ranges();
+        assert_eq!(ranges.len(), INSTANCES_MAX);
+        assert_eq!(ranges[INSTANCES_MAX - 1].key, ByteString::new(b"b/"));
+    }
 
     #[test]
     fn open_watch_that_is_furthest_behind_stands_for_its_instance() {
