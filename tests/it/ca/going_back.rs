@@ -377,6 +377,24 @@ fn repeated_ways_back_never_lower_the_revision() {
     });
 }
 
+#[test]
+#[ignore = "slow tier: long"]
+fn bump_starts_at_the_end_of_the_last_changes() {
+    let dir = TestDir::new("going-back-small-bump");
+    let BackedUpMember { mut member, .. } = BackedUpMember::start(&dir);
+    let first = format!("--revision={}", revision(&member));
+    for value in ["1", "2", "3", "4"] {
+        run(&member, &["put", "k", value]);
+    }
+    let seen = revision(&member);
+    member.stop();
+
+    let source = ["--from=backups", "--recovery-key=recovery.key"];
+    restore(&member, &[source, [&first, "--bump-revision=1"]].concat());
+    member.start();
+    assert_eq!(revision(&member), seen + 1);
+}
+
 /// 0.5.0 restores without raising the auth revision. So does this release, in a cluster without a CA and backups.
 #[test]
 #[ignore = "slow tier: long"]

@@ -84,7 +84,7 @@ pub(super) async fn read(
         withhold_concurrent(site, &timelines, &mut latest, other).await;
     }
 
-    let revisions = site.catalog.entries().map(|entry| entry.revision);
+    let revisions = site.catalog.entries().map(|entry| entry.end.revision);
     Ok(LatestAccess {
         state: latest.state,
         cas,
