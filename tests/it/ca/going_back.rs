@@ -395,6 +395,42 @@ fn bump_starts_at_the_end_of_the_last_changes() {
     assert_eq!(revision(&member), seen + 1);
 }
 
+#[test]
+#[ignore = "slow tier: long"]
+fn recovery_reports_the_changes_that_were_never_saved() {
+    let dir = TestDir::new("going-back-unsaved");
+    let BackedUpMember {
+        mut member, target, ..
+    } = BackedUpMember::start(&dir);
+    let saved = revision(&member);
+    let away = target.with_extension("away");
+    fs::rename(&target, &away).expect("moves");
+    for value in ["1", "2", "3"] {
+        run(&member, &["put", "k", value]);
+    }
+    let last = revision(&member);
+    run(&member, &["ctl", "compaction", &last.to_string()]);
+    let data_dir = member.data_dir.clone();
+    let has_spool = || {
+        let mut find = Command::new("find");
+        let found = output(find.arg(&data_dir).args(["-name", "*.delta"]));
+        !found.stdout.is_empty()
+    };
+    until(|| has_spool().then_some(()).ok_or("nothing is spooled"));
+    member.stop();
+
+    force_single(&member.data_dir);
+    assert!(!has_spool());
+
+    fs::rename(&away, &target).expect("moves");
+    member.start();
+    run(&member, &["backup", "now"]);
+    let listed = run(&member, &["backup", "list", "--json"]);
+    let listed: serde_json::Value = serde_json::from_str(&listed).expect("JSON");
+    assert_eq!(listed["lost"][0]["from_revision"], saved + 1, "{listed}");
+    assert_eq!(listed["lost"][0]["to_revision"], last, "{listed}");
+}
+
 /// 0.5.0 restores without raising the auth revision. So does this release, in a cluster without a CA and backups.
 #[test]
 #[ignore = "slow tier: long"]

@@ -29,6 +29,7 @@ pub use inspect::{MemberFilesSummary, inspect};
 pub use kvorum_core::raft_log::LogPosition;
 pub use old_files::keep_ended_access;
 pub(crate) use old_files::{OldFiles, left_state_path};
+pub(crate) use recover::RECOVERED_REVISION_RECORD;
 pub use recover::{ForceNewClusterOptions, ForcedCluster, force_new_cluster, remove_other_members};
 pub(crate) use replay::Replay;
 pub(crate) use revision_bump::bump_above;

@@ -36,6 +36,10 @@ use super::inspect::OfflineMember;
 use super::recovered_access::RecoveredAccess;
 use super::replay::Replay;
 use super::{OfflineError, bump_above, random, rejected};
+use crate::backup_target::spool::Spool;
+
+/// Task record with the last revision of the cluster that a forced recovery has replaced, in decimal.
+pub(crate) const RECOVERED_REVISION_RECORD: &str = "recovered-revision";
 
 /// Reason of the fence that keeps a half-salvaged member from starting.
 const INTERRUPTED: &str = "`kvorum recover force-single` was interrupted: run it again";
@@ -110,6 +114,9 @@ pub fn force_new_cluster(options: &ForceNewClusterOptions) -> Result<ForcedClust
         .clear(&options.data_dir)
         .and_then(|()| Marker::Replacement.clear(&options.data_dir))
         .map_err(|error| rejected(format!("failed to lift the fence: {error}")))?;
+
+    // Only the replaced cluster could have continued its timeline.
+    Spool::open(&options.data_dir, forced.old_cluster_id).remove_to(i64::MAX);
     Ok(ForcedCluster {
         records_lost,
         ..forced
@@ -401,7 +408,7 @@ fn sole_member_writes(
     writes
 }
 
-/// Returns the metadata writes that record the recovery, for the audit log and the `forced-recovery` health check.
+/// Returns the metadata writes that record the recovery, for the audit log, the `forced-recovery` health check and the backups.
 fn event_writes(
     files: &OfflineMember,
     machine: &StateMachine,
@@ -420,17 +427,22 @@ fn event_writes(
         detail: format!("from {name} at revision {revision}; former voters: {voters}"),
         ..AuditEvent::default()
     };
-    let record = RecordPut {
-        name: RECOVERY_RECORD.to_owned(),
-        expected_version: console
-            .record(RECOVERY_RECORD)
-            .map_or(0, |record| record.version),
-        value: voters.to_string().into_bytes().into(),
+    let record = |name: &str, value: String| {
+        Op::Record(RecordPut {
+            name: name.to_owned(),
+            expected_version: console.record(name).map_or(0, |record| record.version),
+            value: value.into(),
+        })
     };
+    let ops = [
+        Op::Audit(event),
+        record(RECOVERY_RECORD, voters.to_string()),
+        record(RECOVERED_REVISION_RECORD, revision.to_string()),
+    ];
 
     let now = Timestamp::now();
     let mut writes = Vec::new();
-    for op in [Op::Audit(event), Op::Record(record)] {
+    for op in ops {
         let change = ConsoleOp {
             now_unix_ms: now.unix_ms(),
             op: Some(op),

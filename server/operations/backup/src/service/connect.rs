@@ -14,7 +14,7 @@ use tracing::{debug, error, info, warn};
 
 use super::error::BackupError;
 use super::losses::{Present, add_losses};
-use super::records::{inventory_of, record_inventory, site_name};
+use super::records::{inventory_of, record_inventory, recovered_revision, site_name};
 use super::site_folder::UsedFolder;
 use super::status::BackupStep;
 use super::writer::{History as _, KeyChange, Writer};
@@ -327,6 +327,7 @@ impl BackupTask {
         let present = Present {
             cluster_id: format!("{:x}", self.archive.cluster_id()),
             revision: writer.revision().max(self.archive.position().revision),
+            recovered_revision: recovered_revision(&self.handle),
             now,
             since: now - self.config.retention,
             continuous_from: snapshots.first().map(|first| first.revision),

@@ -11,6 +11,8 @@ use kvorum_types::Timestamp;
 pub(super) struct Present {
     pub(super) cluster_id: String,
     pub(super) revision: i64,
+    /// Last revision of the cluster that this one has replaced in a forced recovery, or 0.
+    pub(super) recovered_revision: i64,
     pub(super) now: Timestamp,
     /// Start of the retention.
     pub(super) since: Timestamp,
@@ -59,14 +61,17 @@ fn expected(earlier: &BackupInventory, present: &Present) -> Vec<LostPeriod> {
     periods.extend(&earlier.lost);
 
     // A restored or recovered cluster has not written the revisions between those of its predecessor and its own.
-    if earlier.cluster_id.as_ref() == Some(&present.cluster_id) {
-        let outdated = newest.filter(|period| period.to_revision < present.revision);
-        periods.extend(outdated.map(|period| LostPeriod {
-            to_revision: present.revision,
-            to_unix_ms: present.now.unix_ms(),
-            ..period
-        }));
-    }
+    let written_to = if earlier.cluster_id.as_ref() == Some(&present.cluster_id) {
+        present.revision
+    } else {
+        present.recovered_revision
+    };
+    let outdated = newest.filter(|period| period.to_revision < written_to);
+    periods.extend(outdated.map(|period| LostPeriod {
+        to_revision: written_to,
+        to_unix_ms: present.now.unix_ms(),
+        ..period
+    }));
 
     periods.sort_by_key(|period| period.from_revision);
     let mut merged: Vec<LostPeriod> = Vec::new();
@@ -147,6 +152,7 @@ mod tests {
         Present {
             cluster_id: "a".to_owned(),
             revision,
+            recovered_revision: 0,
             now: Timestamp::from_unix_ms(revision),
             since: Timestamp::EPOCH,
             continuous_from,
@@ -184,6 +190,9 @@ mod tests {
         let mut recovered = present(1000, None);
         recovered.cluster_id = "b".to_owned();
         assert_eq!(lost(&offered, &offered, &recovered), []);
+        recovered.recovered_revision = 60;
+        assert_eq!(lost(&offered, &[(10, 60)], &recovered), []);
+        assert_eq!(lost(&offered, &offered, &recovered), [(51, 60)]);
     }
 
     #[test]

@@ -8,6 +8,8 @@ use kvorum_admin_api::backups::BackupInventory;
 use kvorum_member::{MemberHandle, SITE_RECORD};
 use tracing::debug;
 
+use crate::offline::RECOVERED_REVISION_RECORD;
+
 /// Last revision that the target is known to have, in decimal. Every member keeps the changes after it.
 const SAVED_RECORD: &str = "backup-saved";
 /// What the cluster has offered last, as JSON.
@@ -34,9 +36,17 @@ pub(super) fn site_name(handle: &MemberHandle) -> Option<String> {
     String::from_utf8(handle.settings().record(SITE_RECORD)?.1.to_vec()).ok()
 }
 
-pub(super) fn saved_revision(handle: &MemberHandle) -> i64 {
-    let (_, value) = handle.settings().record(SAVED_RECORD).unwrap_or_default();
+fn revision_in(handle: &MemberHandle, name: &str) -> i64 {
+    let (_, value) = handle.settings().record(name).unwrap_or_default();
     String::from_utf8_lossy(&value).parse().unwrap_or(0)
+}
+
+pub(super) fn saved_revision(handle: &MemberHandle) -> i64 {
+    revision_in(handle, SAVED_RECORD)
+}
+
+pub(super) fn recovered_revision(handle: &MemberHandle) -> i64 {
+    revision_in(handle, RECOVERED_REVISION_RECORD)
 }
 
 /// Releases the changes up to `revision` on all members.
