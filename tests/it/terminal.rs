@@ -129,6 +129,13 @@ fn commands_adapt_to_a_terminal() {
     assert!(shown.contains(r"a\x1b]0;title\x07"), "{shown:?}");
     assert!(member.run_ok(&["get", "/binary"]).contains(value));
 
+    // Neither can the name of a key in another command's output.
+    let granted = member.run_ok(&["lease", "grant", "600"]);
+    let lease = granted.split(' ').nth(1).expect("the ID follows `lease`");
+    member.run_ok(&["put", "/leased\x1b[2J", "value", "--lease", lease]);
+    let (_, shown) = start(&["lease", "timetolive", lease, "--keys"]).finish();
+    assert!(shown.contains(r"/leased\x1b[2J"), "{shown:?}");
+
     // Colors appear only on a terminal, and only if the user wants them.
     let doctor = member.cli_with_settings(&["doctor", "--certificates"]);
     let (_, colored) = Session::start(&script, &doctor, &[]).finish();

@@ -63,6 +63,10 @@ impl Printer {
         fields: impl FnOnce(Fields) -> Option<Fields>,
     ) -> Result<(), Failure> {
         match self.format {
+            Format::Simple if self.is_terminal => {
+                let text: Vec<u8> = simple().into();
+                print(visible_lines(&text))
+            }
             Format::Simple => print(simple().into()),
             Format::Json => print_json(message),
             Format::Protobuf => print(message.encode_to_vec()),
