@@ -33,13 +33,13 @@ pub(crate) struct EndpointArgs {
     /// CA certificates for verifying the members (PEM)
     #[arg(long, value_name = "FILE", overrides_with = "cacert")]
     cacert: Option<PathBuf>,
-    /// Certificate of an administrator or, for `kvorum keys`, of an application (PEM)
+    /// Certificate of an administrator, an observer or, for `kvorum keys`, an application (PEM)
     #[arg(long, value_name = "FILE", overrides_with = "cert")]
     cert: Option<PathBuf>,
     /// Private key of the certificate (PEM)
     #[arg(long, value_name = "FILE", overrides_with = "key")]
     key: Option<PathBuf>,
-    /// Log in as this user, who needs the root role except for `kvorum keys`. The password is $KVORUM_PASSWORD, or is prompted for
+    /// Log in as this user, who needs the root role or an observer's, except for `kvorum keys`. The password is $KVORUM_PASSWORD, or is prompted for
     #[arg(
         long = "user",
         value_name = "NAME[:PASSWORD]",
