@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::cli::{output, text};
+use kvorum_tests::cli::{output, succeeded, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
@@ -136,24 +136,24 @@ fn dismissals_are_converted_and_concurrent_ones_all_count() {
     let files = member.issue(&dir.path().join("till"), "till", &["--prefix=/other/"]);
     let serial = activity(&member, "till")["certificates"][0]["certificate"]["serial"].take();
 
-    let count_failures = |is_dismissed: bool| {
+    let count_failures = |member: &Member, is_dismissed: bool| {
         for host in HOSTS {
             curl(host, &member.url(), &curl_flags(&files), WRITE);
         }
-        let till = activity(&member, "till");
+        let till = activity(member, "till");
         let instances = till["instances"].as_array().expect("a list").iter();
         instances
             .filter(|instance| instance["failure"]["is_dismissed"] == is_dismissed)
             .count()
     };
-    let wait_for_all = |is_dismissed: bool| {
+    let wait_for_all = |member: &Member, is_dismissed: bool| {
         let waited = within(Duration::from_mins(3), Duration::from_secs(1), || {
-            let count = count_failures(is_dismissed);
+            let count = count_failures(member, is_dismissed);
             (count == HOSTS.len()).then_some(()).ok_or(count)
         });
         waited.expect("all instances are in that state");
     };
-    wait_for_all(false);
+    wait_for_all(&member, false);
 
     // The first one is dismissed as in 0.5.0.
     let (now_ms, serial) = (Timestamp::now().unix_ms(), serial.as_str().expect("text"));
@@ -174,7 +174,16 @@ fn dismissals_are_converted_and_concurrent_ones_all_count() {
     for mut command in Vec::from_iter(commands) {
         assert!(command.wait().expect("it has started").success());
     }
-    wait_for_all(true);
+    wait_for_all(&member, true);
+
+    let snapshot = dir.path().join("snapshot.db").display().to_string();
+    member.run_ok(&["snapshot", "save", &snapshot]);
+    let mut restored = Member::with_ca(&dir, "restored");
+    let mut restore = restored.cli_with_settings(&["restore", "--original-is-gone"]);
+    restore.args(["--from", &snapshot, "--pki-dir"]);
+    succeeded(&output(restore.arg(member.data_dir.join("pki")))).expect("restores");
+    restored.start();
+    wait_for_all(&restored, true);
 }
 
 #[tokio::test(flavor = "multi_thread")]

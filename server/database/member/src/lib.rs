@@ -75,7 +75,9 @@ pub use runtime::backup_space::{BackupSpace, Spare};
 pub use runtime::free_space::SpaceStatus;
 pub use settings::SettingsHandle;
 pub use snapshot::download::{SnapshotChunk, SnapshotError, SnapshotStream};
-pub use snapshot::site_state::{SITE_RECORD, SiteState, StateRows};
+pub use snapshot::site_state::{
+    DISMISSALS_RECORD, RESTORED_RECORDS, SITE_RECORD, SiteState, StateRows,
+};
 pub use start_error::{BootstrapError, StartError};
 pub use state::auth::password_hasher::PasswordError;
 pub use state::console_query::ConsoleQuery;

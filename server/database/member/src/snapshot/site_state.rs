@@ -19,6 +19,10 @@ use crate::state::MemberState;
 
 /// Task record with the name of the site's folder in the backup target. It outlives recoveries and restores.
 pub const SITE_RECORD: &str = "backup-site";
+/// Task record with the dismissed warnings about failing instances.
+pub const DISMISSALS_RECORD: &str = "dismissals";
+/// The task records that a restore keeps.
+pub const RESTORED_RECORDS: [&str; 2] = [SITE_RECORD, DISMISSALS_RECORD];
 
 /// Row with the cluster key, encrypted to the recovery key. It is in no state store.
 const ENVELOPE_ROW: &str = "recovery/cluster-key";
@@ -33,7 +37,7 @@ pub struct SiteState {
     pub auth: AuthStore,
     /// The CA, with encrypted keys.
     pub ca: CaState,
-    /// Cluster settings and the [`SITE_RECORD`].
+    /// Cluster settings and the [`RESTORED_RECORDS`].
     pub console: ConsoleStore,
     /// The members. A snapshot has them in a table of etcd's instead.
     pub members: ClusterMembership,
@@ -109,7 +113,9 @@ pub(super) fn native_rows(shared: &MemberState, ca: &CaState, console: &ConsoleS
     let mut writes = ca.for_restored_cluster().to_metadata_writes();
     writes.extend(ConsoleStore::initial_writes(
         settings.values(),
-        console.record(SITE_RECORD),
+        RESTORED_RECORDS
+            .iter()
+            .filter_map(|name| console.record(name)),
     ));
     rows(writes).collect()
 }

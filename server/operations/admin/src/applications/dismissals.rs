@@ -9,11 +9,10 @@ use kvorum_admin_api::instances::AttemptKind;
 use kvorum_admin_api::settings::SettingChanges;
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_member::settings::{ChangeAuthor, SettingsError};
-use kvorum_member::{AdminError, MemberHandle};
+use kvorum_member::{AdminError, DISMISSALS_RECORD, MemberHandle};
 use kvorum_settings::DISMISSED_ADVICE;
 use serde::{Deserialize, Serialize};
 
-const RECORD: &str = "dismissals";
 /// First word of an entry of the setting.
 const TAG: &str = "instance";
 /// Stands in an entry for any address, and for no certificate.
@@ -40,7 +39,7 @@ impl Dismissal {
 
     /// Returns the version of the record, which is 0 until the setting is converted, and the dismissals.
     fn with_version(member: &MemberHandle) -> (u64, Vec<Self>) {
-        match member.settings().record(RECORD) {
+        match member.settings().record(DISMISSALS_RECORD) {
             Some((version, json)) => (version, serde_json::from_slice(&json).unwrap_or_default()),
             None => (0, Self::in_setting(member)),
         }
@@ -63,7 +62,7 @@ impl Dismissal {
             let json = serde_json::to_vec(&dismissals).unwrap_or_default();
             match member
                 .settings()
-                .put_record(RECORD, version, json.into())
+                .put_record(DISMISSALS_RECORD, version, json.into())
                 .await
             {
                 Err(SettingsError::RecordChanged) => {}

@@ -8,7 +8,7 @@ use kvorum_core::ca::CaState;
 use kvorum_core::console::ConsoleStore;
 use kvorum_etcd_files::bbolt::{SnapshotTables, read_access};
 use kvorum_member::settings::seal_purpose;
-use kvorum_member::{SITE_RECORD, SiteState};
+use kvorum_member::{RESTORED_RECORDS, SiteState};
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_pki::seal::{self, ClusterKey};
 use kvorum_proto::AuditOperation;
@@ -99,13 +99,10 @@ pub(super) fn restore_site(
             .as_ref()
             .map(|key| key_record(key, cluster_key))
             .transpose()?;
+        let records = RESTORED_RECORDS.map(|name| state.console.record(name));
         writes.extend(ConsoleStore::initial_writes(
             settings.iter(),
-            state
-                .console
-                .record(SITE_RECORD)
-                .into_iter()
-                .chain(&key_record),
+            records.into_iter().flatten().chain(&key_record),
         ));
     }
     Ok(writes)
