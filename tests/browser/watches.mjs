@@ -137,6 +137,11 @@ export async function checkWatches(browser, base, capture) {
     await rows.locator(".rate").getByText(/^\d/).first().waitFor();
     const notes = [await capture("watches"), await narrow("watches")];
 
+    await page.setViewportSize({ width: 390, height: 844 });
+    const part = await page.locator(".watch-table .part").innerText();
+    await page.setViewportSize({ width: 1440, height: 900 });
+    expect(part.includes("billing"), `a phone does not show the user: ${part}`);
+
     await link("By client").click();
     await rows.filter({ has: button("billing") }).getByText("billing/*, rates/eur").waitFor();
     notes.push(await narrow("watches-clients"));

@@ -114,7 +114,10 @@ fn Group(row: Memo<Row>, peak: Memo<f64>) -> impl IntoView {
     });
     let part = move |id: String| {
         let part = Memo::new(move |_| row.with(|row| find(&row.parts, &id)));
-        view! { <tr class="part"><th scope="row">{move || part.with(|part| part.name.clone())}</th>{cells(part, peak)}</tr> }
+        let name = move || part.with(|part| part.name.clone());
+        // A narrow screen has no column for it.
+        let detail = move || part.with(|part| part.detail.clone());
+        view! { <tr class="part"><th scope="row">{name}<span>{detail}</span></th>{cells(part, peak)}</tr> }
     };
 
     view! {
