@@ -35,7 +35,9 @@ impl Stat {
         };
 
         let text = unit.show(value);
-        let (number, unit) = text.split_once(' ').unwrap_or((&text, ""));
+        // The space in `< 0.1` is part of the number.
+        let parts = text.split_once(' ').filter(|(number, _)| *number != "<");
+        let (number, unit) = parts.unwrap_or((&text, ""));
         Self {
             unit: format!("{unit} {suffix}").trim().to_owned(),
             ..Self::new(number, note)
@@ -48,5 +50,16 @@ impl Stat {
             severity: is_warning.then_some(Severity::Warning),
             ..self
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_rate_is_not_taken_for_a_unit() {
+        let stat = Stat::measured(Some(0.04), Unit::Rate, "", String::new());
+        assert_eq!((&*stat.value, &*stat.unit), ("< 0.1", ""));
     }
 }
