@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ByteString, ChangeAuthor};
 
+/// Time for which an ended watch is reported, in milliseconds. The table of instances lists one that has disconnected as long.
+pub const GONE_RETENTION_MS: u64 = 24 * 3_600_000;
+
 /// The watched keys and ranges of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -15,6 +18,8 @@ pub struct Deliveries {
     pub ranges: Vec<WatchedRange>,
     /// False if a member has not responded, or has more watches than it reports.
     pub is_complete: bool,
+    /// Shortest uptime of a member, in milliseconds. It knows no watch that has ended before.
+    pub known_ms: u64,
 }
 
 /// A key or range, with the instances that watch it or did so within the last day.

@@ -5,6 +5,7 @@ use kvorum_ui_logic::charts::lines::Line;
 use kvorum_ui_logic::charts::plot::Unit;
 use kvorum_ui_logic::components::tile::Stat;
 use kvorum_ui_logic::pages::watches::cluster::ClusterWatches;
+use kvorum_ui_logic::pages::watches::delivery::describe_known_time;
 use kvorum_ui_logic::pages::watches::groups::{self, Grouping};
 use leptos::prelude::*;
 
@@ -95,6 +96,7 @@ pub(super) fn WatchList() -> impl IntoView {
                     <QueryTabs label="Grouping" parameter="by" options=fixed_options(&GROUPINGS)/>
                 </div>
                 <WatchTable rows grouping total/>
+                <p class="muted small">{move || cluster.with(|cluster| describe_known_time(cluster.deliveries.known_ms))}</p>
             </Show>
         </PolledView>
         <ConfirmDialog confirm refresh/>

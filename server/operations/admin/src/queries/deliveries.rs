@@ -134,6 +134,7 @@ pub(crate) fn report(member: &MemberHandle) -> Deliveries {
     Deliveries {
         ranges: merged.into_ranges(),
         is_complete,
+        known_ms: member.uptime_ms(),
     }
 }
 
@@ -160,9 +161,11 @@ pub fn merge(members: &[MemberReport<Deliveries>]) -> Deliveries {
     let is_complete = |member: &MemberReport<Deliveries>| {
         member.report().is_some_and(|report| report.is_complete)
     };
+    let reports = members.iter().filter_map(MemberReport::report);
     Deliveries {
         ranges: merged.into_ranges(),
         is_complete: members.iter().all(is_complete),
+        known_ms: reports.map(|report| report.known_ms).min().unwrap_or(0),
     }
 }
 

@@ -1,6 +1,6 @@
 //! To which of the watching instances a change was delivered.
 
-use kvorum_admin_api::deliveries::{WatchedRange, WatchingInstance};
+use kvorum_admin_api::deliveries::{GONE_RETENTION_MS, WatchedRange, WatchingInstance};
 use kvorum_admin_api::{ByteString, WatchSummary, format};
 
 use super::cluster::describe_range;
@@ -140,6 +140,17 @@ pub fn summary(range: &WatchedRange, revision: i64, is_complete: bool) -> Status
     }
 }
 
+/// Says which instances the lists lack after a member's start. Empty once that was long enough ago.
+pub fn describe_known_time(known_ms: u64) -> String {
+    if known_ms >= GONE_RETENTION_MS {
+        return String::new();
+    }
+    format!(
+        "A member started {} ago. Instances that left it before then are not listed.",
+        format::duration(known_ms)
+    )
+}
+
 #[cfg(test)]
 pub(super) mod tests {
     use kvorum_admin_api::deliveries::LatestChange;
@@ -213,6 +224,12 @@ pub(super) mod tests {
             let status = summary(&range("/a/", instances), 10, is_complete);
             assert_eq!((status.level, &*status.text), (level, text));
         }
+    }
+
+    #[test]
+    fn names_a_start_for_as_long_as_it_can_hide_an_instance() {
+        assert!(describe_known_time(120_000).contains("started 2 min ago"));
+        assert_eq!(describe_known_time(GONE_RETENTION_MS), "");
     }
 
     #[test]

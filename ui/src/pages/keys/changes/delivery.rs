@@ -55,6 +55,10 @@ pub(super) fn deliveries(detail: &ChangeDetail) -> AnyView {
         (true, false) => "Not all watches were reported.",
         (false, _) => "",
     };
+    let known_time = move || {
+        let deliveries = response.get().filter(|_| is_watched());
+        deliveries.map(|deliveries| delivery::describe_known_time(deliveries.known_ms))
+    };
 
     view! {
         <section class="deliveries" aria-label="Delivered to">
@@ -64,7 +68,7 @@ pub(super) fn deliveries(detail: &ChangeDetail) -> AnyView {
                     {move || if is_expanded.get() { "Show only problems" } else { "Show all instances" }}
                 </button>
             </header>
-            <PolledView status refresh lines=1>{ranges}<p class="muted small">{note}</p></PolledView>
+            <PolledView status refresh lines=1>{ranges}<p class="muted small">{note}" "{known_time}</p></PolledView>
         </section>
     }
     .into_any()

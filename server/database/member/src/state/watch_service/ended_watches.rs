@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use kvorum_admin_api::deliveries::GONE_RETENTION_MS;
 use kvorum_core::watch::WatcherStatus;
 use kvorum_telemetry::ClientOrigin;
 
-/// As long as the table of instances lists one that has disconnected.
-const RETENTION: Duration = Duration::from_hours(24);
+const RETENTION: Duration = Duration::from_millis(GONE_RETENTION_MS);
 /// Maximum number of watches of one instance, and of instances.
 const INSTANCE_WATCHES_MAX: usize = 8;
 const INSTANCES_MAX: usize = 512;
