@@ -132,7 +132,7 @@ fn dismissals_are_converted_and_concurrent_ones_all_count() {
         return;
     }
     let dir = TestDir::new("instances-dismissals");
-    let member = Member::with_ca(&dir, "a").started();
+    let mut member = Member::with_ca(&dir, "a").started();
     let files = member.issue(&dir.path().join("till"), "till", &["--prefix=/other/"]);
     let serial = activity(&member, "till")["certificates"][0]["certificate"]["serial"].take();
 
@@ -178,6 +178,7 @@ fn dismissals_are_converted_and_concurrent_ones_all_count() {
 
     let snapshot = dir.path().join("snapshot.db").display().to_string();
     member.run_ok(&["snapshot", "save", &snapshot]);
+    member.stop();
     let mut restored = Member::with_ca(&dir, "restored");
     let mut restore = restored.cli_with_settings(&["restore", "--original-is-gone"]);
     restore.args(["--from", &snapshot, "--pki-dir"]);
