@@ -119,7 +119,7 @@ pub(crate) struct Args {
     /// With --edge or --everyday: scenarios to run [default: those of that flag]
     #[arg(long, value_delimiter = ',', requires = "suite")]
     pub(crate) scenarios: Vec<Scenario>,
-    /// With --edge: seconds to measure load, kubernetes and stalls, after a warm-up of a quarter of that
+    /// With --edge: seconds to measure load, kubernetes, stalls and file-systems, after a warm-up of a quarter of that
     #[arg(long, default_value_t = 300, requires = "edge", value_name = "SECONDS")]
     pub(crate) duration: u64,
     /// Verify every key and revision in range responses; lowers the throughput

@@ -8,6 +8,7 @@ mod changes;
 mod disk;
 mod everyday;
 mod faults;
+mod file_systems;
 mod floor;
 mod heavy;
 mod large_values;
@@ -47,6 +48,8 @@ pub(crate) enum Scenario {
     Kubernetes,
     /// Three members whose disks stall for 1 to 4 s
     Stalls,
+    /// One member with 7 puts/s on ext4, XFS and Btrfs in turn: bytes written; only runs by name
+    FileSystems,
     /// Three members whose leader is killed
     Failover,
     /// 8 keys rewritten 2.5 times --keys, with compaction
@@ -122,14 +125,19 @@ impl Scenario {
     fn is_light(self) -> bool {
         matches!(
             self,
-            Self::Load | Self::Kubernetes | Self::Stalls | Self::Failover
+            Self::Load | Self::Kubernetes | Self::Stalls | Self::FileSystems | Self::Failover
         )
     }
 
     fn needs_root(self) -> bool {
         matches!(
             self,
-            Self::Load | Self::Kubernetes | Self::Stalls | Self::MemoryLimit | Self::StallAndFreeze
+            Self::Load
+                | Self::Kubernetes
+                | Self::Stalls
+                | Self::FileSystems
+                | Self::MemoryLimit
+                | Self::StallAndFreeze
         )
     }
 
@@ -149,6 +157,7 @@ impl Scenario {
             Self::Load => old_member::METRICS,
             Self::Kubernetes => steady::KUBERNETES_METRICS,
             Self::Stalls => faults::STALL_METRICS,
+            Self::FileSystems => file_systems::METRICS,
             Self::Failover => faults::FAILOVER_METRICS,
             Self::Rewrite => heavy::REWRITE_METRICS,
             Self::Writers => heavy::WRITERS_METRICS,
@@ -177,6 +186,7 @@ impl Scenario {
             Self::Load => old_member::run(trial),
             Self::Kubernetes => steady::kubernetes(trial),
             Self::Stalls => faults::stalls(trial),
+            Self::FileSystems => file_systems::run(trial),
             Self::Failover => faults::failover(trial),
             Self::Rewrite => heavy::rewrite(trial),
             Self::Writers => heavy::writers(trial),

@@ -60,6 +60,7 @@ pub(crate) enum Kind {
     Edge,
     /// The edge load alone, which takes five minutes.
     EdgeLoad,
+    FileSystems,
     Everyday,
     /// The scenarios for the CPU time per request, which run only by name.
     Cost,
@@ -87,6 +88,7 @@ impl Kind {
             }
             _ if args.scenarios == [Scenario::LargeValues, Scenario::Resume] => Self::Bulk,
             _ if args.scenarios == [Scenario::Load] => Self::EdgeLoad,
+            _ if args.scenarios == [Scenario::FileSystems] => Self::FileSystems,
             _ if args.everyday => Self::Everyday,
             _ if args.edge => Self::Edge,
             (1, false) if args.footprint => Self::Footprint,

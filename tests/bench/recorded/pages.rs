@@ -142,6 +142,7 @@ fn block(name: &str, runs: &Runs) -> Result<String> {
         "bulk" => all_values(Kind::Bulk),
         "edge" => all_values(Edge),
         "edge-load" => all_values(Kind::EdgeLoad),
+        "file-systems" => all_values(Kind::FileSystems),
         "everyday" => all_values(Everyday),
         "scale" => {
             let values = runs.run(Scale)?.values.iter();
