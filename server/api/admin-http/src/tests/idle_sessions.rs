@@ -105,7 +105,11 @@ async fn idle_administrator_reads_only_charts_and_health() {
         let response = browser.get(&format!("/admin/v1/{path}")).await;
         let text = String::from_utf8_lossy(&response.body);
         assert_eq!(response.status, StatusCode::OK, "{path}");
-        assert!(!text.contains("root") && !text.contains("ada"), "{text}");
+
+        // A random ID in hex can contain the letters of the name.
+        let mut words = text.split(|character: char| !character.is_ascii_alphanumeric());
+        assert!(!text.contains("root"), "{text}");
+        assert!(words.all(|word| word != "ada"), "{text}");
     }
 }
 
