@@ -6,6 +6,7 @@ use kvorum_test_support::{Rng, scaled, seeded_rng};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::{Duplex, Raw};
+use kvorum_tests::until::until;
 use pb::request_op::Request;
 use tokio::task::JoinSet;
 
@@ -181,8 +182,9 @@ async fn leaking_client_is_rejected_before_ordinary_ones() {
         let rpc = rpc.clone();
         async move { rpc.call(pb::LeaseGrantRequest { ttl, id: 0 }).await }
     };
+    // A larger burst could grow the connection's buffers beyond the client's share, which ends it with its watchers.
     let mut rounds = 0;
-    while (0..200)
+    while (0..10)
         .map(|_| grant(1 << 30))
         .collect::<JoinSet<_>>()
         .join_all()
@@ -191,16 +193,20 @@ async fn leaking_client_is_rejected_before_ordinary_ones() {
         .all(Result::is_ok)
     {
         rounds += 1;
-        assert!(rounds < 50, "leases are not limited");
+        assert!(rounds < 1000, "leases are not limited");
     }
     grant(60).await.expect("short leases are still granted");
 
-    let status = String::from_utf8(member.run_cli(&["status"]).stdout).expect("text");
+    // The health checks run periodically.
     let count = format!("{},{:03}", watchers / 1000, watchers % 1000);
-    assert!(
-        status.contains(&format!("a stream with {count} watchers")),
-        "{status}"
-    );
+    let status = until(|| {
+        let status = String::from_utf8(member.run_cli(&["status"]).stdout).expect("text");
+        if status.contains(&format!("a stream with {count} watchers")) {
+            Ok(status)
+        } else {
+            Err(status)
+        }
+    });
     // The watchers use more memory than the leases, so only they are named.
     assert!(
         !status.contains("leases, a member has reached its memory-limit"),
