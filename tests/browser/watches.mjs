@@ -110,7 +110,7 @@ export async function checkWatches(browser, base, capture) {
       age_ms: 3_600_000 + Date.now() - started,
       ...changes,
     });
-    await page.route(DELIVERIES, (route) => route.fulfill({ json: { ranges: [], is_complete: false } }));
+    await page.route(DELIVERIES, (route) => route.fulfill({ json: { ranges: [], is_complete: false, known_ms: 0 } }));
     await page.route(LIST, (route) => {
       const watches = [
         watch("1-0-1", 0, "billing/", "billing0", lag),
