@@ -193,6 +193,7 @@ export async function checkWatches(browser, base, capture) {
     await row.getByText("0 of 1 instance, 1 gone").waitFor();
     await button("tills/*").click();
     await rows.filter({ hasText: "127.0.0.1" }).getByText(/^Not delivered: gone for/).waitFor();
+    await page.locator(".tile", { hasText: /^Watchers0\s*from 0 clients/ }).waitFor();
     const notes = [await capture("watches-gone"), await narrow("watches-gone")];
 
     await row.getByRole("link", { name: /^Revision / }).click();

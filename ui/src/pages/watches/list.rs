@@ -96,7 +96,7 @@ pub(super) fn WatchList() -> impl IntoView {
                     <QueryTabs label="Grouping" parameter="by" options=fixed_options(&GROUPINGS)/>
                 </div>
                 <WatchTable rows grouping total/>
-                <p class="muted small">{move || cluster.with(|cluster| describe_known_time(cluster.deliveries.known_ms))}</p>
+                <p class="muted small watch-note">{move || cluster.with(|cluster| describe_known_time(cluster.deliveries.known_ms))}</p>
             </Show>
         </PolledView>
         <ConfirmDialog confirm refresh/>
@@ -118,7 +118,9 @@ fn Tiles(cluster: Memo<ClusterWatches>) -> impl IntoView {
 
     let total = Signal::derive(move || {
         cluster.with(|cluster| {
-            let clients = groups::rows(cluster, Grouping::ByClient, "").len() as u64;
+            // A client that is gone still has a row.
+            let rows = groups::rows(cluster, Grouping::ByClient, "");
+            let clients = rows.iter().filter(|row| row.watches > 0).count() as u64;
             Stat::new(
                 format::count(cluster.total),
                 format!("from {}", format::plural(clients, "client", "clients")),
