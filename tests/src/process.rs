@@ -256,6 +256,8 @@ pub struct Process {
     log: Arc<Log>,
     name: String,
     is_reaped: bool,
+    /// If set, a child is a command that kvorum runs, not a wrapped server.
+    is_kvorum: bool,
 }
 
 impl Process {
@@ -265,6 +267,7 @@ impl Process {
         let (reader, writer) = io::pipe().expect("failed to create a pipe");
         let stderr = writer.try_clone().expect("failed to duplicate the pipe");
 
+        let is_kvorum = Path::new(command.get_program()).ends_with("kvorum");
         clear_settings(&mut command);
         command.stdin(Stdio::null()).stdout(writer).stderr(stderr);
         let child = command
@@ -280,6 +283,7 @@ impl Process {
             log,
             name: name.to_owned(),
             is_reaped: false,
+            is_kvorum,
         }
     }
 
@@ -369,7 +373,8 @@ impl Process {
     /// Returns the PID of the server itself, even if it runs under a wrapper.
     #[must_use]
     pub fn server_pid(&self) -> u32 {
-        self.wrapped().first().copied().unwrap_or(self.pid())
+        let wrapped = self.wrapped().first().copied();
+        wrapped.filter(|_| !self.is_kvorum).unwrap_or(self.pid())
     }
 
     /// Sends a signal to the server itself. For `STOP`, waits until it has taken effect.
