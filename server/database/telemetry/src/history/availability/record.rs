@@ -184,7 +184,10 @@ impl Pause {
     /// Moves the end of a stop of all members to `end`, if the clocks have been corrected since it was recorded.
     pub fn correct_end(&mut self, end: Timestamp) {
         let end_ms = end.unsigned_ms();
-        if self.was_stopped && self.end_unix_ms.abs_diff(end_ms) >= OUTAGE_MIN_MS {
+
+        // A stop of all members is never brief. If a brief pause grew, it would hide the outage that follows it.
+        let is_common_stop = self.was_stopped && !self.is_brief;
+        if is_common_stop && self.end_unix_ms.abs_diff(end_ms) >= OUTAGE_MIN_MS {
             self.end_unix_ms = end_ms;
             self.outage.duration_ms = end_ms.checked_sub(self.outage.start_unix_ms);
         }

@@ -294,6 +294,11 @@ fn duration_is_unknown_until_the_clocks_are_set() {
     site.hosts.iter_mut().for_each(|host| host.behind_s = 0);
     let leader = site.hosts[0].tracker.as_ref().expect("it runs");
     let (term, end) = leader.resumption(site.moment(0)).expect("a recent start");
+    let mut brief = site.recorded[0].clone();
+    brief.is_brief = true;
+    brief.correct_end(end);
+    assert_eq!(brief.end_unix_ms, site.recorded[0].end_unix_ms);
+
     site.recorded[0].correct_end(end);
     site.run(10);
 
