@@ -397,7 +397,7 @@ fn bump_starts_at_the_end_of_the_last_changes() {
 
 #[test]
 #[ignore = "slow tier: long"]
-fn recovery_reports_the_changes_that_were_never_saved() {
+fn recovery_reports_the_changes_that_no_host_has() {
     let dir = TestDir::new("going-back-unsaved");
     let BackedUpMember {
         mut member, target, ..
@@ -410,17 +410,11 @@ fn recovery_reports_the_changes_that_were_never_saved() {
     }
     let last = revision(&member);
     run(&member, &["ctl", "compaction", &last.to_string()]);
-    let data_dir = member.data_dir.clone();
-    let has_spool = || {
-        let mut find = Command::new("find");
-        let found = output(find.arg(&data_dir).args(["-name", "*.delta"]));
-        !found.stdout.is_empty()
-    };
-    until(|| has_spool().then_some(()).ok_or("nothing is spooled"));
+    member.wait_log(|line| line.contains("finished scheduled compaction"));
     member.stop();
 
+    fs::remove_dir_all(member.data_dir.join("backup")).expect("has a spool");
     force_single(&member.data_dir);
-    assert!(!has_spool());
 
     fs::rename(&away, &target).expect("moves");
     member.start();

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_test_support::{scaled, seeded_rng};
 use kvorum_tests::backup::BackupKeys;
-use kvorum_tests::cli::succeeded;
+use kvorum_tests::cli::{run_cli, succeeded};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
@@ -113,6 +113,24 @@ impl BackedUp {
         self.cluster.until("the leadership has moved", moved).await;
     }
 
+    /// Kills all members, and makes `survivor` the only member of a new cluster.
+    fn recover(&mut self, survivor: usize, bump: i64) {
+        for member in self.cluster.running() {
+            self.cluster.kill(member);
+        }
+
+        // A sole voter can be recovered only if it is fenced.
+        let data_dir = &self.cluster.members[survivor].data_dir;
+        fs::write(data_dir.join("fenced"), "a test").expect("writes");
+        let flag = format!("--bump-revision={bump}");
+        let args = ["recover", "force-single", "--sole-survivor", &flag];
+        succeeded(&run_cli(data_dir, &args)).expect("recovers");
+        self.cluster.restart(survivor);
+
+        let keys = self.model[&self.revision()].clone();
+        self.model.insert(self.revision() + bump, keys);
+    }
+
     /// Brings the target back, and restores every revision.
     async fn assert_complete(self) {
         if !self.target.is_dir() {
@@ -208,5 +226,41 @@ async fn new_member_saves_the_changes_that_only_others_have() {
     site.move_leader(new).await;
 
     site.write("later", Some("value".to_owned())).await;
+    site.assert_complete().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
+async fn recovered_cluster_saves_the_last_changes_of_the_old_one() {
+    let _guard = lock_cluster().await;
+    let mut site = BackedUp::start("recovered-gaps", 3);
+    site.toggle_target();
+
+    site.write("spooled", Some("value".to_owned())).await;
+    site.compact(true).await;
+    site.write("stored", Some("value".to_owned())).await;
+    site.write("spooled", None).await;
+
+    let survivor = (site.cluster.wait_converged().await + 1) % 3;
+    site.recover(survivor, 1000);
+
+    // The target returns when a member leads that has never had those changes.
+    let (new, _) = site.cluster.add_member(survivor, false).await;
+    site.cluster.restart(new);
+    site.move_leader(new).await;
+    site.assert_complete().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
+async fn second_recovery_keeps_the_unsaved_changes() {
+    let _guard = lock_cluster().await;
+    let mut site = BackedUp::start("twice-recovered-gaps", 1);
+    site.toggle_target();
+
+    site.write("first", Some("value".to_owned())).await;
+    site.write("second", Some("value".to_owned())).await;
+    site.recover(0, 0);
+    site.recover(0, 0);
     site.assert_complete().await;
 }

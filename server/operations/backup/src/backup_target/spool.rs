@@ -40,7 +40,12 @@ pub(crate) fn check_free_space(dir: &Path, bytes: u64) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::StorageFull, error))
 }
 
-/// Spooled files of one cluster. They are kept per cluster ID, as `kvorum recover` reuses the data directory.
+fn spool_dir(data_dir: &Path, cluster: ClusterId) -> PathBuf {
+    let name = format!("{:016x}", cluster.0);
+    data_dir.join(BACKUP_SPOOL).join(name)
+}
+
+/// Spooled files of one cluster. They are kept per cluster ID, as another cluster may reuse the data directory.
 #[derive(Debug)]
 pub(crate) struct Spool {
     dir: PathBuf,
@@ -50,9 +55,7 @@ pub(crate) struct Spool {
 
 impl Spool {
     pub(crate) fn open(data_dir: &Path, cluster: ClusterId) -> Self {
-        let dir = data_dir
-            .join(BACKUP_SPOOL)
-            .join(format!("{:016x}", cluster.0));
+        let dir = spool_dir(data_dir, cluster);
         let entries = fs::read_dir(&dir).into_iter().flatten().flatten();
         let files = entries.filter_map(|entry| {
             let name = entry.file_name();
@@ -155,6 +158,15 @@ impl Spool {
             .ok()?;
         log.records.retain(|record| record.revision.main >= from);
         Some(log)
+    }
+
+    /// Gives the changes and their times to the cluster that continues this history. If that fails, it reports the gap.
+    pub(crate) fn hand_over(self, data_dir: &Path, successor: ClusterId) {
+        if self.dir.exists()
+            && let Err(error) = durable::rename(&self.dir, &spool_dir(data_dir, successor))
+        {
+            tracing::warn!(%error, "failed to keep the spooled changes");
+        }
     }
 
     /// Deletes all changes, which no timeline will get.

@@ -15,6 +15,7 @@ use kvorum_core::alarm::META_PREFIX as META_ALARM;
 use kvorum_core::backend::MetadataWrite;
 use kvorum_core::console::{ConsoleStore, RECOVERY_RECORD};
 use kvorum_core::membership::ClusterMembership;
+use kvorum_core::mvcc::HistoryPosition;
 use kvorum_core::raft_log::{EntryKind, LogPosition};
 use kvorum_core::{ClusterId, MemberId, StateMachine};
 use kvorum_host::durable;
@@ -29,17 +30,16 @@ use kvorum_storage::{
 };
 use kvorum_trust::has_certificate_for;
 use kvorum_types::Timestamp;
+use prost::Message as _;
 
 use super::former_cluster::former_cluster_writes;
 use super::initial_state::initial_metadata;
 use super::inspect::OfflineMember;
 use super::recovered_access::RecoveredAccess;
+use super::replaced_clusters::{REPLACED_CLUSTERS_RECORD, ReplacedCluster, ReplacedClusters};
 use super::replay::Replay;
 use super::{OfflineError, bump_above, random, rejected};
 use crate::backup_target::spool::Spool;
-
-/// Task record with the last revision of the cluster that a forced recovery has replaced, in decimal.
-pub(crate) const RECOVERED_REVISION_RECORD: &str = "recovered-revision";
 
 /// Reason of the fence that keeps a half-salvaged member from starting.
 const INTERRUPTED: &str = "`kvorum recover force-single` was interrupted: run it again";
@@ -115,8 +115,7 @@ pub fn force_new_cluster(options: &ForceNewClusterOptions) -> Result<ForcedClust
         .and_then(|()| Marker::Replacement.clear(&options.data_dir))
         .map_err(|error| rejected(format!("failed to lift the fence: {error}")))?;
 
-    // Only the replaced cluster could have continued its timeline.
-    Spool::open(&options.data_dir, forced.old_cluster_id).remove_to(i64::MAX);
+    Spool::open(&options.data_dir, forced.old_cluster_id).hand_over(&options.data_dir, cluster_id);
     Ok(ForcedCluster {
         records_lost,
         ..forced
@@ -273,7 +272,7 @@ fn make_sole_member(
         .extend(sole_member_writes(&files, &replay.machine, &removed));
     metadata
         .writes
-        .extend(event_writes(&files, &replay.machine, revision)?);
+        .extend(event_writes(&files, &replay, cluster_id)?);
     metadata.writes.extend(access.writes);
     if cluster_id != old_cluster_id && replay.machine.ca().is_initialized() {
         let members = replay.machine.members().iter();
@@ -411,9 +410,11 @@ fn sole_member_writes(
 /// Returns the metadata writes that record the recovery, for the audit log, the `forced-recovery` health check and the backups.
 fn event_writes(
     files: &OfflineMember,
-    machine: &StateMachine,
-    revision: i64,
+    replay: &Replay,
+    cluster_id: ClusterId,
 ) -> Result<Vec<MetadataWrite>, OfflineError> {
+    let machine = &replay.machine;
+    let HistoryPosition { revision, digest } = replay.store.history_position();
     let mut console = ConsoleStore::clone(machine.console());
     let voters = machine
         .members()
@@ -427,18 +428,29 @@ fn event_writes(
         detail: format!("from {name} at revision {revision}; former voters: {voters}"),
         ..AuditEvent::default()
     };
-    let record = |name: &str, value: String| {
+    let record = |name: &str, value: Vec<u8>| {
         Op::Record(RecordPut {
             name: name.to_owned(),
             expected_version: console.record(name).map_or(0, |record| record.version),
             value: value.into(),
         })
     };
-    let ops = [
+    let mut ops = vec![
         Op::Audit(event),
-        record(RECOVERY_RECORD, voters.to_string()),
-        record(RECOVERED_REVISION_RECORD, revision.to_string()),
+        record(RECOVERY_RECORD, voters.to_string().into()),
     ];
+    if cluster_id != files.identity.cluster_id {
+        let earlier = console.record(REPLACED_CLUSTERS_RECORD);
+        let earlier = earlier.map(|record| record.value.clone());
+        let mut replaced =
+            ReplacedClusters::decode(earlier.unwrap_or_default()).unwrap_or_default();
+        replaced.clusters.push(ReplacedCluster {
+            id: files.identity.cluster_id.0,
+            revision,
+            digest,
+        });
+        ops.push(record(REPLACED_CLUSTERS_RECORD, replaced.encode_to_vec()));
+    }
 
     let now = Timestamp::now();
     let mut writes = Vec::new();

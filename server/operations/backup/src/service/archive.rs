@@ -23,13 +23,14 @@ use parking_lot::Mutex;
 use tracing::{debug, warn};
 
 use super::error::BackupError;
+use super::history::History;
 use super::marks::marks_of;
 use super::peer_spools::{self, ReadPeerSpool};
-use super::records::{record_saved, saved_revision};
-use super::writer::History;
+use super::records::{record_saved, replaced_clusters, saved_revision};
 use crate::backup_target::spool::Spool;
 use crate::format::{ChangeLog, LeaseTable, LeaseTerms, Mark, PublicKey, full_lease};
 use crate::keys::MemberKeys;
+use crate::offline::ReplacedCluster;
 
 /// Revision polling interval, and therefore the precision of a point-in-time restore.
 pub(super) const TICK: Duration = Duration::from_secs(1);
@@ -304,22 +305,26 @@ impl Archive {
         let mut records: Vec<Record> = Vec::new();
         let (mut bytes, mut next) = (0, from);
         while bytes < FILE_BYTES {
-            let page = self.handle.maintenance().changes(next, PAGE_RECORDS)?;
+            let mut page = self.handle.maintenance().changes(next, PAGE_RECORDS)?;
             if page.complete_to < next {
                 break;
             }
 
             // Every revision normally has a record, but a restore or a recovery skips revisions. A timeline cannot
-            // continue across that gap, so report it like a compaction.
+            // continue across that gap, so end before it, and then report it like a compaction.
             let revisions = page
                 .records
-                .chunk_by(|a, b| a.revision.main == b.revision.main)
-                .count();
-            if usize::try_from(page.complete_to + 1 - next) != Ok(revisions) {
-                return Err(Error::Compacted);
+                .chunk_by(|a, b| a.revision.main == b.revision.main);
+            let consecutive = revisions
+                .zip(next..)
+                .take_while(|(changes, main)| changes[0].revision.main == *main);
+            match consecutive.last() {
+                Some((_, last)) => next = last + 1,
+                None if records.is_empty() => return Err(Error::Compacted),
+                None => break,
             }
 
-            next = page.complete_to + 1;
+            page.records.retain(|record| record.revision.main < next);
             bytes += page
                 .records
                 .iter()
@@ -433,6 +438,10 @@ impl History for Archive {
 
     fn cluster_id(&self) -> u64 {
         self.handle.identity().cluster_id.0
+    }
+
+    fn replaced_clusters(&self) -> Vec<ReplacedCluster> {
+        replaced_clusters(&self.handle)
     }
 
     fn now(&self) -> Timestamp {

@@ -13,11 +13,12 @@ use kvorum_trust::MemberCa as _;
 use tracing::{debug, error, info, warn};
 
 use super::error::BackupError;
+use super::history::History as _;
 use super::losses::{Present, add_losses};
-use super::records::{inventory_of, record_inventory, recovered_revision, site_name};
+use super::records::{inventory_of, record_inventory, replaced_clusters, site_name};
 use super::site_folder::UsedFolder;
 use super::status::BackupStep;
-use super::writer::{History as _, KeyChange, Writer};
+use super::writer::{KeyChange, Writer};
 use super::{
     BackupTask, InvalidSetting, LISTING_INTERVAL, LISTING_SPACING, OpenTimeline, settings,
 };
@@ -324,10 +325,11 @@ impl BackupTask {
         });
         self.snapshot.is_missing |= is_newest_missing || writer.lacks_snapshot_for_key();
 
+        let replaced = replaced_clusters(&self.handle);
         let present = Present {
             cluster_id: format!("{:x}", self.archive.cluster_id()),
             revision: writer.revision().max(self.archive.position().revision),
-            recovered_revision: recovered_revision(&self.handle),
+            recovered_revision: replaced.last().map_or(0, |cluster| cluster.revision),
             now,
             since: now - self.config.retention,
             continuous_from: snapshots.first().map(|first| first.revision),

@@ -23,9 +23,9 @@ use tracing::{debug, warn};
 use super::BackupTask;
 use super::backoff::Backoff;
 use super::error::BackupError;
+use super::history::History as _;
 use super::records::replicate;
 use super::state_proof::is_proven;
-use super::writer::History as _;
 use crate::access::{
     AccessChange, CHECKED_RECORD, CheckedStates, WayBack, confirmed_by, describe_disabled,
     describe_keys, describe_passwords, describe_users, disable_new_passwords, is_same_site, steps,

@@ -10,6 +10,7 @@
 //! | `config`, `settings`, `error` | the configuration, its derivation from the settings, and errors |
 //! | `connect` | opens the site's folder and timeline |
 //! | `handle`, `lifecycle` | API for the console; start, reconfiguration and stop |
+//! | `history`, `replaced_history` | what the writer reads: of this cluster, and of one that a forced recovery has replaced |
 //! | `inspection`, `losses` | notices missing files, and decides which periods are lost |
 //! | `records` | replicates what is saved, and what is offered |
 //! | `summary_record` | replicates what a member needs to list only the recent files |
@@ -28,6 +29,7 @@ mod config;
 mod connect;
 mod error;
 mod handle;
+mod history;
 mod inspection;
 mod lifecycle;
 mod losses;
@@ -37,6 +39,7 @@ mod paused;
 mod peer_spools;
 mod pruning;
 mod records;
+mod replaced_history;
 mod saved_snapshot;
 mod settings;
 mod site_folder;
@@ -62,13 +65,14 @@ use backoff::Backoff;
 pub use config::{BackupConfig, HostConfig};
 pub use error::BackupError;
 pub use handle::{BackupService, CheckError};
+use history::History as _;
 use inspection::Inspection;
 pub use lifecycle::Backups;
 use missed_access::AccessCheck;
 pub use peer_spools::{ReadPeerSpool, SpoolPart, read_spool};
 pub use settings::InvalidSetting;
 use status::{BackupStatus, BackupStep};
-use writer::{History as _, UploadedSnapshot, Writer};
+use writer::{UploadedSnapshot, Writer};
 
 /// Interval between change logs.
 const CHANGES_INTERVAL: Duration = Duration::from_secs(10);

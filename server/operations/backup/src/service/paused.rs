@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use super::connect::open_target;
 use super::error::BackupError;
+use super::history::History as _;
 use super::records::{last_known_inventory, site_name};
 use super::status::BackupStep;
-use super::writer::History as _;
 use super::{BackupTask, LISTING_INTERVAL};
 use crate::site::Site;
 

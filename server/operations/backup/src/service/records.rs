@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use kvorum_admin_api::backups::BackupInventory;
 use kvorum_member::{MemberHandle, SITE_RECORD};
+use prost::Message as _;
 use tracing::debug;
 
-use crate::offline::RECOVERED_REVISION_RECORD;
+use crate::offline::{REPLACED_CLUSTERS_RECORD, ReplacedCluster, ReplacedClusters};
 
 /// Last revision that the target is known to have, in decimal. Every member keeps the changes after it.
 const SAVED_RECORD: &str = "backup-saved";
@@ -36,17 +37,15 @@ pub(super) fn site_name(handle: &MemberHandle) -> Option<String> {
     String::from_utf8(handle.settings().record(SITE_RECORD)?.1.to_vec()).ok()
 }
 
-fn revision_in(handle: &MemberHandle, name: &str) -> i64 {
-    let (_, value) = handle.settings().record(name).unwrap_or_default();
+pub(super) fn saved_revision(handle: &MemberHandle) -> i64 {
+    let (_, value) = handle.settings().record(SAVED_RECORD).unwrap_or_default();
     String::from_utf8_lossy(&value).parse().unwrap_or(0)
 }
 
-pub(super) fn saved_revision(handle: &MemberHandle) -> i64 {
-    revision_in(handle, SAVED_RECORD)
-}
-
-pub(super) fn recovered_revision(handle: &MemberHandle) -> i64 {
-    revision_in(handle, RECOVERED_REVISION_RECORD)
+pub(super) fn replaced_clusters(handle: &MemberHandle) -> Vec<ReplacedCluster> {
+    let record = handle.settings().record(REPLACED_CLUSTERS_RECORD);
+    let (_, value) = record.unwrap_or_default();
+    ReplacedClusters::decode(value).unwrap_or_default().clusters
 }
 
 /// Releases the changes up to `revision` on all members.

@@ -8,7 +8,8 @@ use tracing::{debug, warn};
 
 use super::archive::Archive;
 use super::error::BackupError;
-use super::writer::{History as _, UploadedSnapshot};
+use super::history::History as _;
+use super::writer::UploadedSnapshot;
 use crate::backup_target::{BackupTarget, Upload};
 use crate::format::{BackupFile, DecryptionKeys, SnapshotEncoder, SnapshotFile};
 use crate::offline::{snapshot_hash, temp_file};

@@ -7,7 +7,6 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kvorum_core::backend::Record;
 use kvorum_core::ca::{CaState, merge_timelines};
 use kvorum_core::mvcc::HistoryPosition;
 use kvorum_member::{Error, SiteState, StateRows};
@@ -15,71 +14,17 @@ use kvorum_pki::recovery_key::BackupKey;
 use kvorum_types::Timestamp;
 
 use super::error::BackupError;
+use super::history::History;
+use super::replaced_history::ReplacedHistory;
 use super::state_proof::add_proofs;
 use crate::backup_target::{BackupTarget, TargetError};
 use crate::catalog::{Catalog, CatalogSummary, Timeline};
 use crate::format::{
-    BackupFile, ChangeLog, Digest, Entry, EntryKind, LeaseTable, LeaseUpdate, PublicKey,
-    SnapshotFile, TimelineId, encode_rows, encrypt,
+    BackupFile, Digest, Entry, EntryKind, LeaseTable, LeaseUpdate, SnapshotFile, TimelineId,
+    encode_rows, encrypt,
 };
 use crate::keys::MemberKeys;
 use crate::site::Site;
-
-/// What the writer needs from its member.
-pub(super) trait History {
-    fn position(&self) -> HistoryPosition;
-
-    /// Returns the changes of one or more revisions starting at `from`, or none if that revision does not exist yet.
-    /// Returns `Compacted` if they are gone.
-    async fn records(&self, from: i64) -> Result<Vec<Record>, Error>;
-
-    /// Like [`records`](Self::records), with their times and leases.
-    async fn changes(&self, from: i64) -> Result<ChangeLog, Error>;
-
-    /// Like [`records`](Self::records), for changes that this member has compacted. Returns `None` if no member has them.
-    /// Afterward, this member has them too.
-    async fn fetch(&self, _from: i64) -> Result<Option<Vec<Record>>, BackupError> {
-        Ok(None)
-    }
-
-    /// Returns the leases that exist now, or `None` if they cannot be listed. It may lack some, but has no ended one.
-    async fn leases(&self) -> Option<LeaseTable>;
-
-    /// Returns the current keys. Called after the data was read, so that they are never older than the data.
-    fn keys(&self) -> Result<MemberKeys, BackupError>;
-
-    /// Returns the public keys of the members that hold the cluster key.
-    fn key_holders(&self) -> Vec<PublicKey> {
-        Vec::new()
-    }
-
-    /// Restored clusters all start with the same digest, so the ID is part of each position in the target.
-    fn cluster_id(&self) -> u64;
-
-    fn now(&self) -> Timestamp;
-
-    /// Returns `true` if this history has passed through `earlier`, and still has all changes since.
-    async fn continues(&self, mut earlier: HistoryPosition) -> Result<bool, BackupError> {
-        let current = self.position();
-        while earlier.revision < current.revision {
-            let page = match self.records(earlier.revision + 1).await {
-                Err(Error::Compacted) => match self.fetch(earlier.revision + 1).await? {
-                    Some(records) => records,
-                    None => return Ok(false),
-                },
-                // These revisions existed a moment ago, so a snapshot from the leader has just replaced the store.
-                // Fail, so that the caller retries.
-                Ok(records) if records.is_empty() => return Err(Error::Timeout.into()),
-                records => records?,
-            };
-            let records = page
-                .iter()
-                .take_while(|record| record.revision.main <= current.revision);
-            earlier = records.fold(earlier, HistoryPosition::after);
-        }
-        Ok(earlier == current)
-    }
-}
 
 /// Snapshot that is in the target, and has been verified.
 #[derive(Clone, Copy, Debug)]
@@ -220,20 +165,59 @@ impl Writer {
         Ok(writer)
     }
 
-    /// Moves to the end of `branch`, if this history has passed through it.
+    /// Moves to the end of `branch`, if this history has passed through it. A replaced cluster's branch is only completed.
     async fn resume(
         &mut self,
         branch: Option<&Timeline>,
         history: &impl History,
     ) -> Result<(), BackupError> {
-        if let Some(head) = branch.map(Timeline::head)
-            && history.continues(salted(head.end, history)).await?
-        {
+        let Some(head) = branch.map(Timeline::head) else {
+            return Ok(());
+        };
+
+        for cluster in history.replaced_clusters() {
+            let replaced = ReplacedHistory {
+                successor: history,
+                cluster,
+            };
+            if self.complete(head, &replaced).await? {
+                return Ok(());
+            }
+        }
+        self.move_to(head, history).await.map(drop)
+    }
+
+    /// Returns `false`, and stays, if this history has not passed through `head`.
+    async fn move_to(&mut self, head: Entry, history: &impl History) -> Result<bool, BackupError> {
+        let end = salted(head.end, history);
+        let continues = history.continues(end).await?;
+        if continues {
             self.timeline = head.timeline;
-            self.position = salted(head.end, history);
+            self.position = end;
             self.head = Some(head);
         }
-        Ok(())
+        Ok(continues)
+    }
+
+    /// Appends the unsaved changes of a `replaced` cluster to its timeline. Returns `false` if `head` is not in its history.
+    ///
+    /// This must precede the first entry of the new timeline, because a restore takes the one that was written last.
+    async fn complete(
+        &mut self,
+        head: Entry,
+        replaced: &impl History,
+    ) -> Result<bool, BackupError> {
+        let own = (self.timeline, self.position);
+        if !self.move_to(head, replaced).await? {
+            return Ok(false);
+        }
+
+        let last = replaced.position().revision;
+        while self.revision() < last && self.append_changes(replaced).await? {}
+
+        (self.timeline, self.position) = own;
+        self.head = None;
+        Ok(true)
     }
 
     /// Starts `new_timeline` instead if the opened one has a revocation or a lockout that `ca` lacks. Neither creates a

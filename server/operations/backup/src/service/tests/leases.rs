@@ -22,7 +22,8 @@ use super::{SITE, commit, content, op, restore_options, start, target_in};
 use crate::format::{ChangeLog, LeaseTable, TimelineId};
 use crate::keys::MemberKeys;
 use crate::service::archive::Archive;
-use crate::service::writer::{History, Writer};
+use crate::service::history::History;
+use crate::service::writer::Writer;
 use crate::service::{BackupError, saved_snapshot};
 use crate::{BackupTarget, PreparedRestore, RestorePoint};
 

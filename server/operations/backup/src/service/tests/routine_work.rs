@@ -22,7 +22,8 @@ use super::simulation::Store;
 use crate::backup_target::BackupTarget;
 use crate::catalog::CatalogSummary;
 use crate::format::{BackupFile, SnapshotFile, TimelineId};
-use crate::service::writer::{History as _, UploadedSnapshot, Writer};
+use crate::service::history::History as _;
+use crate::service::writer::{UploadedSnapshot, Writer};
 use crate::site::Site;
 
 const DAY: Duration = Duration::from_hours(24);

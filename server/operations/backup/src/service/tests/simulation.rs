@@ -24,7 +24,8 @@ use crate::format::{
 };
 use crate::keys::MemberKeys;
 use crate::service::error::BackupError;
-use crate::service::writer::{History, KeyChange, UploadedSnapshot, Writer};
+use crate::service::history::History;
+use crate::service::writer::{KeyChange, UploadedSnapshot, Writer};
 use crate::site::Site;
 
 const RETENTION: Duration = Duration::from_secs(600);
