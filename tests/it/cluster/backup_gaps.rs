@@ -260,7 +260,7 @@ async fn second_recovery_keeps_the_unsaved_changes() {
 
     site.write("first", Some("value".to_owned())).await;
     site.write("second", Some("value".to_owned())).await;
-    site.recover(0, 0);
+    site.recover(0, 1000);
     site.recover(0, 0);
     site.assert_complete().await;
 }

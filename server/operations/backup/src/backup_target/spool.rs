@@ -160,6 +160,23 @@ impl Spool {
         Some(log)
     }
 
+    /// Removes the changes after a revision.
+    pub(crate) fn truncate(&mut self, revision: i64) -> io::Result<()> {
+        let later = self.files.keys().filter(|(_, last)| *last > revision);
+        for file @ (first, _) in Vec::from_iter(later.copied()) {
+            let kept = (first <= revision).then(|| self.read(first)).flatten();
+            fs::remove_file(self.path(file))?;
+            self.files.remove(&file);
+
+            if let Some(mut log) = kept {
+                log.records
+                    .retain(|record| record.revision.main <= revision);
+                self.add((first, revision), &log, |_| true)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Gives the changes and their times to the cluster that continues this history. If that fails, it reports the gap.
     pub(crate) fn hand_over(self, data_dir: &Path, successor: ClusterId) {
         if self.dir.exists()
@@ -195,5 +212,44 @@ impl Spool {
 
     pub(crate) fn path(&self, (first, last): (i64, i64)) -> PathBuf {
         self.dir.join(format!("{first}-{last}.delta"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_core::Revision;
+    use kvorum_core::backend::Record;
+    use kvorum_test_support::TempDir;
+
+    use super::*;
+
+    fn changes((first, last): (i64, i64)) -> ChangeLog {
+        let record = |revision| Record {
+            revision: Revision::first_of(revision),
+            tombstone: false,
+            kv: bytes::Bytes::new(),
+            stamp: bytes::Bytes::new(),
+        };
+        ChangeLog {
+            records: (first..=last).map(record).collect(),
+            ..ChangeLog::default()
+        }
+    }
+
+    #[test]
+    fn successor_gets_no_change_after_the_recovered_revision() {
+        let dir = TempDir::new();
+        let mut spool = Spool::open(dir.path(), ClusterId(1));
+        for file in [(2, 3), (4, 6), (7, 8)] {
+            spool.add(file, &changes(file), |_| true).expect("adds");
+        }
+
+        spool.truncate(5).expect("truncates");
+        spool.hand_over(dir.path(), ClusterId(2));
+
+        let inherited = Spool::open(dir.path(), ClusterId(2));
+        assert_eq!(inherited.read(2), Some(changes((2, 3))));
+        assert_eq!(inherited.read(4), Some(changes((4, 5))));
+        assert_eq!(inherited.last_revision(), 5);
     }
 }

@@ -115,7 +115,6 @@ pub fn force_new_cluster(options: &ForceNewClusterOptions) -> Result<ForcedClust
         .and_then(|()| Marker::Replacement.clear(&options.data_dir))
         .map_err(|error| rejected(format!("failed to lift the fence: {error}")))?;
 
-    Spool::open(&options.data_dir, forced.old_cluster_id).hand_over(&options.data_dir, cluster_id);
     Ok(ForcedCluster {
         records_lost,
         ..forced
@@ -252,12 +251,19 @@ fn make_sole_member(
     let revision = replay.store.current();
     let removed = other_members(&files, &replay.machine);
     let own = replay.machine.members().get(member_id).map(known_member);
+
+    // A damaged log ends before the spool, and the new cluster may give those revisions to other changes.
+    let mut spool = Spool::open(files.dir.path(), old_cluster_id);
+    spool
+        .truncate(revision)
+        .map_err(|error| rejected(format!("failed to remove spooled changes: {error}")))?;
     files.dir.replace_identity(StoredIdentity {
         cluster_id,
         origin: MemberOrigin::Bootstrapped,
         members: own.into_iter().collect(),
         ..files.identity.clone()
     })?;
+    spool.hand_over(files.dir.path(), cluster_id);
 
     if next_revision > revision {
         replay.store.persist_compact_revision(next_revision);

@@ -325,7 +325,9 @@ impl BackupTask {
         });
         self.snapshot.is_missing |= is_newest_missing || writer.lacks_snapshot_for_key();
 
-        let replaced = replaced_clusters(&self.handle);
+        // A cluster that was replaced without a write of its own has nothing to lose.
+        let mut replaced = replaced_clusters(&self.handle);
+        replaced.dedup_by_key(|cluster| cluster.digest);
         let present = Present {
             cluster_id: format!("{:x}", self.archive.cluster_id()),
             revision: writer.revision().max(self.archive.position().revision),
