@@ -1,5 +1,6 @@
 //! Full disk: puts are rejected, deletes and reads work, and writes work again once there is space.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::MetadataExt as _;
@@ -17,6 +18,10 @@ use kvorum_tests::skip::{NOT_PERMITTED, can_unshare_or_skip, program_or_skip, sk
 use kvorum_tests::until::{until, until_async};
 use rustix::fs::IFlags;
 use rustix::process::Signal;
+use seccompiler::{
+    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
+    SeccompRule,
+};
 use tonic::{Code, Status};
 
 use crate::cluster::strace::StraceGuard;
@@ -160,6 +165,45 @@ fn creates_files_in_a_btrfs_directory_with_a_flag_for_compression() {
         let file = RealDisk::new(folder).open("file", OpenMode::New);
         assert!(!file.expect("it is created").is_copy_on_write(), "{name}");
     }
+}
+
+/// Makes `chattr` fail as `chattr +C` does on a zoned Btrfs, for this thread and the processes that it starts.
+fn deny_file_flags() -> seccompiler::Result<()> {
+    const FS_IOC_SETFLAGS: u64 = 0x4008_6602;
+
+    let sets_flags = SeccompCondition::new(
+        1,
+        SeccompCmpArgLen::Dword,
+        SeccompCmpOp::Eq,
+        FS_IOC_SETFLAGS,
+    )?;
+    let filter = SeccompFilter::new(
+        BTreeMap::from([(libc::SYS_ioctl, vec![SeccompRule::new(vec![sets_flags])?])]),
+        SeccompAction::Allow,
+        SeccompAction::Errno(libc::EPERM.cast_unsigned()),
+        std::env::consts::ARCH.try_into()?,
+    )?;
+    seccompiler::apply_filter(&BpfProgram::try_from(filter)?)
+}
+
+#[tokio::test]
+#[ignore = "slow tier"]
+async fn runs_on_a_btrfs_that_exempts_no_file() {
+    let dir = TestDir::new("zoned-btrfs");
+    let files = dir.path().join("files");
+    fs::create_dir(&files).expect("a directory");
+    if let Err(error) = deny_file_flags() {
+        return skip("seccomp", &error.to_string());
+    }
+    let Some((member, disk)) = start_on_btrfs(Member::plain(&dir), &files) else {
+        return;
+    };
+
+    let written = member.rpc().await.call(put("key", "value")).await;
+    written.expect("the member accepts writes");
+    let state = File::open(disk.join("member/state.redb")).expect("the file");
+    let flags = rustix::fs::ioctl_getflags(state).expect("its flags");
+    assert!(!flags.contains(IFlags::NOCOW));
 }
 
 /// The user of a container is unknown on its host, so root cannot act as that user.

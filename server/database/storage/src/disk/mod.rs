@@ -140,7 +140,7 @@ pub trait DiskFile: Send + Sync + Debug {
         false
     }
 
-    /// Returns `true` if overwriting a block needs free space, which is not so for a file that this [`Disk`] has created.
+    /// Returns `true` if overwriting a block needs free space, and would not in a file that this [`Disk`] has created.
     fn is_copy_on_write(&self) -> bool {
         false
     }

@@ -5,9 +5,11 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvorum_host::durable;
 use rustix::fs::{IFlags, OFlags};
+use rustix::io::Errno;
 
 use super::{Disk, DiskFile, OpenMode, SyncMethod};
 use crate::aligned_buffer::{AlignedBuffer, BLOCK};
@@ -20,6 +22,9 @@ const BTRFS_SUPER_MAGIC: rustix::fs::FsWord = 0x9123_683e;
 
 /// The flags of `chattr +c` and `chattr +m`, which a file inherits from its directory. rustix 1.1 lacks `FS_NOCOMP_FL`.
 const COMPRESSION_FLAGS: IFlags = IFlags::COMPRESSED.union(IFlags::from_bits_retain(0x400));
+
+/// Set once Btrfs has refused to exempt a file from copy-on-write, as it does on a zoned disk.
+static IS_EXEMPTION_REFUSED: AtomicBool = AtomicBool::new(false);
 
 /// rustix 1.1 defines `OFlags::DSYNC` as `O_SYNC`, which also commits the file system's journal with every write.
 const DSYNC: OFlags = OFlags::from_bits_retain(libc::O_DSYNC.cast_unsigned());
@@ -38,6 +43,13 @@ struct RealFile(File);
 #[must_use]
 pub fn is_btrfs(file: &File) -> bool {
     rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type == BTRFS_SUPER_MAGIC)
+}
+
+fn exempt_from_copy_on_write(file: &File) -> Result<(), Errno> {
+    // Btrfs rejects that while the file has a flag for compression, even if the same call clears it.
+    let flags = rustix::fs::ioctl_getflags(file)?.difference(COMPRESSION_FLAGS);
+    rustix::fs::ioctl_setflags(file, flags)?;
+    rustix::fs::ioctl_setflags(file, flags.union(IFlags::NOCOW))
 }
 
 impl RealDisk {
@@ -93,10 +105,10 @@ impl Disk for RealDisk {
 
         // A full disk could otherwise reject a write into space that the file has. Only an empty file takes the flag.
         if mode == OpenMode::New && file.is_copy_on_write() {
-            // Btrfs rejects it while the file has a flag for compression, even if the same call clears that.
-            let flags = rustix::fs::ioctl_getflags(&file.0)?.difference(COMPRESSION_FLAGS);
-            rustix::fs::ioctl_setflags(&file.0, flags)?;
-            rustix::fs::ioctl_setflags(&file.0, flags.union(IFlags::NOCOW))?;
+            match exempt_from_copy_on_write(&file.0) {
+                Err(Errno::PERM) => IS_EXEMPTION_REFUSED.store(true, Ordering::Relaxed),
+                exempted => exempted?,
+            }
         }
         Ok(Arc::new(file))
     }
@@ -176,7 +188,9 @@ impl DiskFile for RealFile {
 
     fn is_copy_on_write(&self) -> bool {
         let is_copied = |flags: IFlags| !flags.contains(IFlags::NOCOW);
-        is_btrfs(&self.0) && rustix::fs::ioctl_getflags(&self.0).is_ok_and(is_copied)
+        !IS_EXEMPTION_REFUSED.load(Ordering::Relaxed)
+            && is_btrfs(&self.0)
+            && rustix::fs::ioctl_getflags(&self.0).is_ok_and(is_copied)
     }
 
     fn sync(&self) -> io::Result<()> {
