@@ -9,6 +9,7 @@ use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::{output, succeeded, text};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, write_private};
+use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::tls::Files;
 use kvorum_tests::until::{WAIT_TIMEOUT, until};
 use rustix::process::Signal;
@@ -329,7 +330,26 @@ fn empty_hosts_wait_for_their_backup_target_or_a_request() {
 #[ignore = "slow tier: long"]
 fn declared_majority_that_returns_joins_the_recovered_member() {
     let dir = TestDir::new("formation-return");
-    let mut hosts = ["a", "b", "c"].map(|name| new_host(&dir, name));
+    check_return_after_recovery(["a", "b", "c"].map(|name| new_host(&dir, name)));
+}
+
+/// A member gets that signal if it writes to a closed connection.
+#[test]
+#[ignore = "slow tier: long"]
+fn restarting_member_survives_sigpipe() {
+    let Some(strace) = program_or_skip("strace") else {
+        return;
+    };
+    let strace = strace.display().to_string();
+    let fault = ["-e", "trace=execve", "-e", "inject=execve:signal=SIGPIPE"];
+    let wrapper = [[&strace, "-Dfqq", "-o", "/dev/null"], fault].concat();
+
+    let dir = TestDir::new("formation-sigpipe");
+    let [first, second, third] = ["a", "b", "c"].map(|name| new_host(&dir, name));
+    check_return_after_recovery([first.under(wrapper), second, third]);
+}
+
+fn check_return_after_recovery(mut hosts: [Member; 3]) {
     hosts
         .iter()
         .for_each(|host| configure(host, &hosts, "/", ""));

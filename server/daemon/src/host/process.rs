@@ -1,9 +1,12 @@
 //! Process settings: panic handler, file descriptor limit, core dumps, and restarts.
 
-use std::os::unix::process::CommandExt as _;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::ffi::{CString, OsStr, OsString};
+use std::io;
+use std::os::unix::ffi::OsStringExt as _;
 use std::panic::PanicHookInfo;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,6 +14,7 @@ use anyhow::{Result, bail};
 use kvorum_core::formation::ReadmissionCause;
 use kvorum_member::{can_be_replaced, panic_as_corruption};
 use kvorum_trust::replacement;
+use nix::unistd::execve;
 use rustix::process::{
     DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit,
 };
@@ -18,6 +22,9 @@ use tracing::{error, warn};
 
 use crate::exit::ProcessExit;
 use crate::logging;
+
+/// Environment of a process.
+type Variables = BTreeMap<OsString, OsString>;
 
 /// Set once the data directory is open. From then on, corruption means that the disk failed under a running member.
 static OPENED: AtomicBool = AtomicBool::new(false);
@@ -55,11 +62,14 @@ pub(crate) fn restart_for_readmission(cause: ReadmissionCause, reason: &str) {
         reason,
         "the files of this member are unusable; restarting to join the cluster again"
     );
-    exec(
-        current_command()
-            .env(READMISSION_VARIABLE, reason.replace('\0', ""))
-            .env(READMISSION_CAUSE_VARIABLE, format!("{cause:?}")),
+
+    let mut variables = restart_variables();
+    variables.insert(READMISSION_VARIABLE.into(), reason.replace('\0', "").into());
+    variables.insert(
+        READMISSION_CAUSE_VARIABLE.into(),
+        format!("{cause:?}").into(),
     );
+    exec_current(variables);
 }
 
 /// Returns `true` if this process restarted itself, so one-time flags have already been applied.
@@ -191,57 +201,61 @@ pub(crate) fn restart_for_replacement(reason: &str) -> ProcessExit {
 
 /// Restarts this process. Returns only if that fails.
 pub(crate) fn restart() -> ProcessExit {
-    exec(&mut current_command());
+    exec_current(restart_variables());
     ProcessExit::DiskFailed
 }
 
 /// Repeats a start that has failed. Unlike [`restart`], this keeps one-time flags and a pending readmission. Returns only if
 /// that fails.
 pub(crate) fn repeat_start() -> ProcessExit {
-    exec(current_command().env_clear().envs(std::env::vars_os()));
+    exec_current(std::env::vars_os().collect());
     ProcessExit::DiskFailed
 }
 
 /// Replaces this process with the binary at `path`, or with the running binary if that fails. The PID and the
 /// environment stay the same, so systemd keeps accepting its notifications.
 pub(crate) fn restart_into(path: &Path) -> ProcessExit {
-    logging::flush();
-    let error = command_for(path).exec();
+    let Err(error) = exec(path, restart_variables());
     error!(%error, path = %path.display(), "failed to execute the installed binary; restarting the running one");
     restart()
 }
 
-/// Replaces this process. Returns only if that fails.
-fn exec(command: &mut Command) {
-    // Queued log lines would be lost by the exec.
-    logging::flush();
-    let error = command.exec();
-    error!(%error, "failed to restart this process; stopping");
+/// Returns the environment for a restarted process.
+fn restart_variables() -> Variables {
+    let mut variables: Variables = std::env::vars_os().collect();
+    variables.insert(RESTARTED_VARIABLE.into(), "1".into());
+    variables.remove(OsStr::new(READMISSION_VARIABLE));
+    variables.remove(OsStr::new(READMISSION_CAUSE_VARIABLE));
+    variables
 }
 
-/// Returns the command that this process was started with.
-fn current_command() -> Command {
+/// Replaces this process with the running binary. Returns only if that fails.
+fn exec_current(variables: Variables) {
     // After an upgrade, the running binary's file no longer exists.
     let program = std::env::current_exe()
         .ok()
         .filter(|path| path.exists())
         .unwrap_or_else(|| "/proc/self/exe".into());
-    command_for(&program)
+
+    let Err(error) = exec(&program, variables);
+    error!(%error, "failed to restart this process; stopping");
 }
 
-/// Returns a command that runs `program` with the arguments of this process.
-fn command_for(program: &Path) -> Command {
-    let mut command = Command::new(program);
-    let mut args = std::env::args_os();
-    if let Some(name) = args.next() {
-        // Preserve argv[0], which selects etcd mode.
-        command.arg0(name);
-    }
+/// Replaces this process with `program`, which gets its arguments. The first of them selects etcd mode.
+///
+/// The standard library's `exec` first stops ignoring SIGPIPE. Another thread that then writes to a closed connection ends the
+/// process, and systemd takes that signal for a clean exit.
+fn exec(program: &Path, variables: Variables) -> io::Result<Infallible> {
+    let c_string = |text: OsString| CString::new(text.into_vec());
+    let assignment = |(mut name, value): (OsString, OsString)| {
+        name.push("=");
+        name.push(value);
+        c_string(name)
+    };
+    let args: Result<Vec<_>, _> = std::env::args_os().map(c_string).collect();
+    let variables: Result<Vec<_>, _> = variables.into_iter().map(assignment).collect();
 
-    command
-        .args(args)
-        .env(RESTARTED_VARIABLE, "1")
-        .env_remove(READMISSION_VARIABLE)
-        .env_remove(READMISSION_CAUSE_VARIABLE);
-    command
+    // Queued log lines would be lost by the exec.
+    logging::flush();
+    Ok(execve(&c_string(program.into())?, &args?, &variables?)?)
 }
