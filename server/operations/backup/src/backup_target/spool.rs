@@ -163,9 +163,10 @@ impl Spool {
     /// Removes the changes after a revision.
     pub(crate) fn truncate(&mut self, revision: i64) -> io::Result<()> {
         let later = self.files.keys().filter(|(_, last)| *last > revision);
-        for file @ (first, _) in Vec::from_iter(later.copied()) {
+
+        // The last file goes first, so that the limits leave room for the part that is kept.
+        for file @ (first, _) in Vec::from_iter(later.rev().copied()) {
             let kept = (first <= revision).then(|| self.read(first)).flatten();
-            fs::remove_file(self.path(file))?;
             self.files.remove(&file);
 
             if let Some(mut log) = kept {
@@ -173,6 +174,7 @@ impl Spool {
                     .retain(|record| record.revision.main <= revision);
                 self.add((first, revision), &log, |_| true)?;
             }
+            fs::remove_file(self.path(file))?;
         }
         Ok(())
     }
