@@ -118,11 +118,8 @@ impl RequestMemory {
             }
 
             let denied_bytes = memory.0.denied_bytes.load(Relaxed);
-            let ceiling_bytes = memory.ceiling_bytes();
-            if denied_bytes > ceiling_bytes {
-                return Err(Error::ResponseTooLarge);
-            }
-            start_bytes = denied_bytes.saturating_mul(2).min(ceiling_bytes);
+            let doubled_bytes = denied_bytes.saturating_mul(2).min(memory.ceiling_bytes());
+            start_bytes = doubled_bytes.max(denied_bytes);
         }
     }
 

@@ -76,7 +76,7 @@ impl MemberHandle {
         let reserve_bytes = self.shared.options.pool_bytes / 5 + FIXED_RESERVE_BYTES;
         let bytes = cost.memory_bytes;
         if bytes > REPLY_FREE_BYTES
-            && bytes > reserve_bytes.min(reservation.ceiling_bytes() / 2)
+            && bytes > reserve_bytes.min(reservation.bytes_max() / 2)
             && self.members().len() > 1
         {
             return Err(Error::TooManyKeys);

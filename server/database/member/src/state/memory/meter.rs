@@ -77,8 +77,8 @@ impl<'a> ResponseMeter<'a> {
             Ok(_) if self.is_measuring() => self.reserve_measured().await.err().map(Err),
             Err(Error::MemoryLimit) if may_repeat => {
                 self.reservation.shrink_to(self.base_bytes);
-                let ceiling_bytes = self.reservation.ceiling_bytes();
-                self.measuring_up_to = Some(ceiling_bytes.saturating_sub(self.base_bytes));
+                let bytes_max = self.reservation.bytes_max();
+                self.measuring_up_to = Some(bytes_max.saturating_sub(self.base_bytes));
                 None
             }
             Err(Error::Compacted) if may_repeat && is_latest => None,
@@ -87,9 +87,11 @@ impl<'a> ResponseMeter<'a> {
     }
 
     async fn reserve_measured(&mut self) -> Result<(), Error> {
-        let bytes_max = self.measuring_up_to.take().unwrap_or(usize::MAX);
+        self.measuring_up_to = None;
+        let ceiling_bytes = self.reservation.ceiling_bytes();
+        let left_bytes = ceiling_bytes.saturating_sub(self.base_bytes + self.peak_bytes);
         // The range may grow during the wait, and the pool may shrink.
-        let spare_bytes = (self.peak_bytes / 16).min(bytes_max.saturating_sub(self.peak_bytes) / 2);
+        let spare_bytes = (self.peak_bytes / 16).min(left_bytes / 2);
         self.reservation.grow(self.peak_bytes + spare_bytes).await
     }
 }
@@ -109,6 +111,46 @@ mod tests {
             tokio::task::yield_now().await;
         }
         Ok(())
+    }
+
+    async fn read_in_passes(mut reservation: MemoryReservation, mib: usize) -> Result<(), Error> {
+        let mut meter = ResponseMeter::new(&mut reservation);
+        loop {
+            let result = read(&mut meter, mib).await;
+            if let Some(result) = meter.end_pass(result, true).await {
+                return result;
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn read_may_be_retried_if_only_buffers_are_in_its_way() {
+        let pool = MemoryPool::new(32 * MIB, 0, Duration::from_secs(60), drop);
+        let list = |mib| read_in_passes(pool.client().reserve(), mib);
+        let mut events = pool.client().stream_buffers().charge();
+        events.resize(8 * MIB);
+
+        assert_eq!(list(24).await, Err(Error::MemoryLimit));
+        assert_eq!(list(29).await, Err(Error::ResponseTooLarge));
+
+        drop(events);
+        assert_eq!(list(24).await, Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn read_may_be_retried_if_its_spare_memory_is_stored_while_it_waits() {
+        let pool = MemoryPool::new(32 * MIB, 0, Duration::from_secs(60), drop);
+        let list = || read_in_passes(pool.client().reserve(), 27);
+        let earlier = pool.client().try_reserve_exact(16 * MIB).expect("fits");
+        let mut waiting = Box::pin(list());
+        let outcome = tokio::time::timeout(Duration::from_secs(1), &mut waiting).await;
+        assert!(outcome.is_err(), "{outcome:?}");
+
+        pool.refresh(MIB, 0);
+        assert_eq!(waiting.await, Err(Error::MemoryLimit));
+
+        drop(earlier);
+        assert_eq!(list().await, Ok(()));
     }
 
     /// Each read needs most of the pool, so none can finish while the others keep their first parts.

@@ -344,6 +344,11 @@ impl MemoryReservation {
         self.client.pool.state.lock().ledger.ceiling_bytes()
     }
 
+    /// Returns the size of the largest reservation that is possible once the buffers have drained, in bytes.
+    pub(crate) fn bytes_max(&self) -> usize {
+        self.client.pool.state.lock().ledger.request_bytes_max()
+    }
+
     /// Returns `true` if the message for which this memory is reserved must be abandoned. That is the case if its
     /// transfer has stalled while other requests wait for memory, or if keys and leases have grown so much that the
     /// pool is overcommitted.
@@ -383,9 +388,9 @@ impl MemoryReservation {
     /// Grows the reservation, and waits in line if needed.
     ///
     /// # Errors
-    /// Returns `ResponseTooLarge` if the size could not be granted even after waiting. Returns `MemoryLimit` if the
-    /// queue of waiting requests stops advancing, or if an earlier request needs the memory that this one already
-    /// holds.
+    /// Returns `ResponseTooLarge` if the size would not be granted even without other requests and buffers. Returns
+    /// `MemoryLimit` if buffers or new long-lived memory have taken its room, if the queue of waiting requests stops
+    /// advancing, or if an earlier request needs the memory that this one already holds.
     pub async fn grow(&mut self, bytes: usize) -> Result<(), Error> {
         if self.try_grow(bytes) {
             return Ok(());
@@ -407,10 +412,10 @@ impl MemoryReservation {
         let claim = self.claim();
         let (sender, mut outcome) = oneshot::channel();
         self.client.pool.update(|state| {
-            if state.ledger.enqueue(claim, total_bytes) {
-                state.waiters.insert(claim, sender);
-            }
-        });
+            state.ledger.enqueue(claim, total_bytes)?;
+            state.waiters.insert(claim, sender);
+            Ok::<(), Error>(())
+        })?;
 
         let waiting = Waiting(self);
         let pool = &waiting.0.client.pool;

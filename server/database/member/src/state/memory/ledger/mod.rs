@@ -2,7 +2,8 @@
 //!
 //! Requests share the *room* that stored memory, standing memory and buffers leave. The rules for them are:
 //!
-//! 1. One client holds at most seven eighths of the room. A request that needs more can never be served.
+//! 1. One client holds at most seven eighths of the room. A request that needs more is rejected. It is told to ask for less
+//!    only if it was too large from the start, even without the buffers. Otherwise it may be retried.
 //! 2. Requests that do not fit wait in line, which is served in rounds, with one request of each client per round.
 //! 3. Later requests may overtake as long as they hold no more than an eighth of the room together. The request that they
 //!    overtake cannot need that eighth, so it is not starved.
@@ -167,6 +168,12 @@ impl Ledger {
         self.room_bytes() - self.room_bytes() / 8
     }
 
+    /// Returns what the ceiling will be once the buffers have drained, in bytes.
+    pub(super) fn request_bytes_max(&self) -> usize {
+        let room_bytes = self.usage.free_bytes().max(self.room_bytes_min);
+        room_bytes - room_bytes / 8
+    }
+
     fn room_bytes(&self) -> usize {
         let free_bytes = self.usage.free_bytes().saturating_sub(self.buffer_bytes);
         free_bytes.max(self.room_bytes_min)
@@ -263,12 +270,16 @@ impl Ledger {
         held_bytes.saturating_add(more_bytes) <= self.ceiling_bytes()
     }
 
-    /// Puts a request in line until it can hold `total_bytes`. Returns `false` if too many of its client are waiting.
-    pub(super) fn enqueue(&mut self, id: ClaimId, total_bytes: usize) -> bool {
+    /// Puts a request in line until it can hold `total_bytes`, unless it is too large or too many of its client are waiting.
+    pub(super) fn enqueue(&mut self, id: ClaimId, total_bytes: usize) -> Result<(), Error> {
+        if total_bytes > self.request_bytes_max() {
+            return Err(Error::ResponseTooLarge);
+        }
+
         let current_round = self.line.keys().next().map_or(0, |(round, _)| *round);
         let account = self.accounts.entry(id.client).or_default();
         if account.waiting >= WAITING_MAX {
-            return false;
+            return Err(Error::MemoryLimit);
         }
 
         let after = if account.waiting == 0 {
@@ -290,7 +301,7 @@ impl Ledger {
             total_bytes,
         };
         self.line.insert((round, id), waiter);
-        true
+        Ok(())
     }
 
     fn dequeue(&mut self, id: ClaimId) {
@@ -340,7 +351,7 @@ impl Ledger {
 
             // Rule 1.
             if total_bytes > ceiling_bytes {
-                outcomes.push((id, Err(Error::ResponseTooLarge)));
+                outcomes.push((id, Err(Error::MemoryLimit)));
                 continue;
             }
 

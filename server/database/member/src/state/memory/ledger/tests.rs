@@ -46,8 +46,11 @@ impl Model {
         if self.ledger.try_hold(id, total) {
             request.held = total;
         } else {
-            assert!(self.ledger.enqueue(id, total));
             request.wanted = Some(total);
+            if let Err(error) = self.ledger.enqueue(id, total) {
+                self.rejected.push((*request, error));
+                return self.end(id);
+            }
         }
         self.settle();
     }
