@@ -123,8 +123,9 @@ async fn small_requests(rpc: Rpc, stop: Arc<AtomicBool>) -> Vec<Duration> {
 async fn concurrent_full_ranges_use_bounded_memory() {
     let keys = scaled(50_000) as usize;
     let clients = 40;
-    // The code of a development build takes more than 100 MiB of this address space.
-    let mib = scaled(264);
+    // A development build maps about 190 MiB of this address space at its start. The rest gives it a pool of about 45 MiB,
+    // which must hold the key index and one sorted range of 17 MiB.
+    let mib = scaled(288);
     let dir = TestDir::new("lists");
     let server = start(&dir, mib);
     let rpc = server.rpc().await;
