@@ -2,6 +2,7 @@
 
 use kvorum_core::auth::AuthStore;
 use kvorum_proto::authpb::Permission;
+use kvorum_proto::authpb::permission::Type;
 use kvorum_proto::kvorumpb::auth_op::Op;
 use kvorum_proto::kvorumpb::{
     AuthEnable, RoleGrant, RoleInterval, UserAdd, UserPassword, UserRole,
@@ -21,19 +22,28 @@ pub(crate) fn steps(from: &AuthStore, to: &AuthStore) -> Vec<Op> {
         grants.extend(old.is_none().then(|| Op::RoleAdd(name.clone())));
 
         let (old, new) = (old.unwrap_or_default(), &role.key_permission);
-        for permission in new.iter().filter(|new| !old.contains(new)) {
-            grants.push(Op::RoleGrantPermission(RoleGrant {
+        let grant = |permission: Permission| {
+            Op::RoleGrantPermission(RoleGrant {
                 role: name.clone(),
-                permission: Some(permission.clone()),
-            }));
+                permission: Some(permission),
+            })
+        };
+        for permission in new.iter().filter(|new| !old.contains(new)) {
+            if !has_range(old, permission) {
+                grants.push(grant(permission.clone()));
+                continue;
+            }
+
+            // A grant replaces the permission for the same range, so it can also remove a right.
+            let both = Permission {
+                perm_type: Type::Readwrite.into(),
+                ..permission.clone()
+            };
+            removals.extend((*permission != both).then(|| grant(permission.clone())));
+            grants.extend((!old.contains(&both)).then(|| grant(both)));
         }
 
-        // A grant replaces the permission for the same range.
-        let is_replaced = |old: &Permission| {
-            new.iter()
-                .any(|new| (&new.key, &new.range_end) == (&old.key, &old.range_end))
-        };
-        for permission in old.iter().filter(|old| !is_replaced(old)) {
+        for permission in old.iter().filter(|old| !has_range(new, old)) {
             removals.push(Op::RoleRevokePermission(RoleInterval {
                 role: name.clone(),
                 key: permission.key.clone(),
@@ -83,4 +93,10 @@ pub(crate) fn steps(from: &AuthStore, to: &AuthStore) -> Vec<Op> {
 
     grants.extend(removals);
     grants
+}
+
+fn has_range(permissions: &[Permission], wanted: &Permission) -> bool {
+    permissions
+        .iter()
+        .any(|each| (&each.key, &each.range_end) == (&wanted.key, &wanted.range_end))
 }

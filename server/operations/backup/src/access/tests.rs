@@ -10,6 +10,7 @@ use kvorum_core::membership::ClusterMembership;
 use kvorum_core::mvcc::interval::Interval;
 use kvorum_member::SiteState;
 use kvorum_proto::authpb::Permission;
+use kvorum_proto::authpb::permission::Type;
 use kvorum_proto::kvorumpb::auth_op::Op;
 use kvorum_proto::kvorumpb::{
     AuthOp, CaInit, CaOp, CertificateIssued, CertificateKind, ClientKey, IssuingCaRecord,
@@ -293,6 +294,45 @@ fn no_way_back_revives_access_or_grants_more() {
                 assert_eq!(key.kind(), CertificateKind::Client, "seed {seed}");
             }
         }
+    }
+}
+
+#[test]
+fn no_step_removes_a_right_before_another_role_has_it() {
+    let store = |roles: &[(&str, Type)]| {
+        let mut history = History::new(1);
+        history.add_user("till");
+        let mut auth = history.state.auth;
+        for &(role, perm_type) in roles {
+            let grant = RoleGrant {
+                role: role.to_owned(),
+                permission: Some(Permission {
+                    perm_type: perm_type.into(),
+                    key: "a".into(),
+                    range_end: "b".into(),
+                }),
+            };
+            let membership = UserRole {
+                user: "till".to_owned(),
+                role: role.to_owned(),
+            };
+            assert!(apply(&mut auth, Op::RoleAdd(role.to_owned())));
+            assert!(apply(&mut auth, Op::RoleGrantPermission(grant)));
+            assert!(apply(&mut auth, Op::UserGrantRole(membership)));
+        }
+        auth
+    };
+
+    let to = store(&[("first", Type::Read), ("second", Type::Write)]);
+    for mut auth in [
+        store(&[("first", Type::Readwrite)]),
+        store(&[("first", Type::Write), ("second", Type::Read)]),
+    ] {
+        for step in steps(&auth, &to) {
+            assert!(apply(&mut auth, step.clone()), "{step:?}");
+            assert_eq!(rights(&auth), rights(&to), "{step:?}");
+        }
+        assert!(auth.roles().eq(to.roles()));
     }
 }
 
