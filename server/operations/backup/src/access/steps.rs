@@ -22,33 +22,10 @@ pub(crate) fn steps(from: &AuthStore, to: &AuthStore) -> Vec<Op> {
         grants.extend(old.is_none().then(|| Op::RoleAdd(name.clone())));
 
         let (old, new) = (old.unwrap_or_default(), &role.key_permission);
-        let grant = |permission: Permission| {
-            Op::RoleGrantPermission(RoleGrant {
-                role: name.clone(),
-                permission: Some(permission),
-            })
-        };
-        for permission in new.iter().filter(|new| !old.contains(new)) {
-            if !has_range(old, permission) {
-                grants.push(grant(permission.clone()));
-                continue;
-            }
-
-            // A grant replaces the permission for the same range, so it can also remove a right.
-            let both = Permission {
-                perm_type: Type::Readwrite.into(),
-                ..permission.clone()
-            };
-            removals.extend((*permission != both).then(|| grant(permission.clone())));
-            grants.extend((!old.contains(&both)).then(|| grant(both)));
-        }
-
-        for permission in old.iter().filter(|old| !has_range(new, old)) {
-            removals.push(Op::RoleRevokePermission(RoleInterval {
-                role: name.clone(),
-                key: permission.key.clone(),
-                range_end: permission.range_end.clone(),
-            }));
+        if old != new {
+            let (added, removed) = permission_steps(&name, old, new);
+            grants.extend(added);
+            removals.extend(removed);
         }
     }
 
@@ -95,8 +72,55 @@ pub(crate) fn steps(from: &AuthStore, to: &AuthStore) -> Vec<Op> {
     grants
 }
 
-fn has_range(permissions: &[Permission], wanted: &Permission) -> bool {
-    permissions
-        .iter()
-        .any(|each| (&each.key, &each.range_end) == (&wanted.key, &wanted.range_end))
+/// Returns the commands that change the permissions of a role: those that only add rights, and those that can remove some.
+fn permission_steps(role: &str, old: &[Permission], new: &[Permission]) -> (Vec<Op>, Vec<Op>) {
+    let grant = |permission: &Permission, perm_type: i32| {
+        Op::RoleGrantPermission(RoleGrant {
+            role: role.to_owned(),
+            permission: Some(Permission {
+                perm_type,
+                ..permission.clone()
+            }),
+        })
+    };
+    let revoke = |permission: &Permission| {
+        Op::RoleRevokePermission(RoleInterval {
+            role: role.to_owned(),
+            key: permission.key.clone(),
+            range_end: permission.range_end.clone(),
+        })
+    };
+
+    let (mut grants, mut removals) = (Vec::new(), Vec::new());
+    for permission in new {
+        // A grant replaces the permission for the same range. An unknown type permits nothing.
+        let replaced = old.iter().filter(|old| is_same_range(old, permission));
+        let old_types: Vec<_> = replaced.map(|old| Type::try_from(old.perm_type)).collect();
+        let wanted = grant(permission, permission.perm_type);
+
+        match (&old_types[..], Type::try_from(permission.perm_type)) {
+            ([old_type], new_type) if *old_type == new_type => {}
+            ([Ok(Type::Readwrite)], _) => removals.push(wanted),
+            ([Ok(Type::Read)], Ok(Type::Write)) | ([Ok(Type::Write)], Ok(Type::Read)) => {
+                grants.push(grant(permission, Type::Readwrite.into()));
+                removals.push(wanted);
+            }
+            ([] | [_], _) => grants.push(wanted),
+            // A role from etcd can have a range twice, and a grant replaces only the first.
+            _ => removals.extend([revoke(permission), wanted]),
+        }
+    }
+
+    // One revocation removes all permissions for its range, and a second one fails.
+    for permission in old {
+        let is_kept = new.iter().any(|new| is_same_range(new, permission));
+        if !is_kept && !removals.contains(&revoke(permission)) {
+            removals.push(revoke(permission));
+        }
+    }
+    (grants, removals)
+}
+
+fn is_same_range(first: &Permission, second: &Permission) -> bool {
+    (&first.key, &first.range_end) == (&second.key, &second.range_end)
 }

@@ -9,8 +9,7 @@ use kvorum_core::ca::CaState;
 use kvorum_core::membership::ClusterMembership;
 use kvorum_core::mvcc::interval::Interval;
 use kvorum_member::SiteState;
-use kvorum_proto::authpb::Permission;
-use kvorum_proto::authpb::permission::Type;
+use kvorum_proto::authpb::{Permission, Role, User};
 use kvorum_proto::kvorumpb::auth_op::Op;
 use kvorum_proto::kvorumpb::{
     AuthOp, CaInit, CaOp, CertificateIssued, CertificateKind, ClientKey, IssuingCaRecord,
@@ -297,42 +296,64 @@ fn no_way_back_revives_access_or_grants_more() {
     }
 }
 
-#[test]
-fn no_step_removes_a_right_before_another_role_has_it() {
-    let store = |roles: &[(&str, Type)]| {
-        let mut history = History::new(1);
-        history.add_user("till");
-        let mut auth = history.state.auth;
-        for &(role, perm_type) in roles {
-            let grant = RoleGrant {
-                role: role.to_owned(),
-                permission: Some(Permission {
-                    perm_type: perm_type.into(),
-                    key: "a".into(),
-                    range_end: "b".into(),
-                }),
-            };
-            let membership = UserRole {
-                user: "till".to_owned(),
-                role: role.to_owned(),
-            };
-            assert!(apply(&mut auth, Op::RoleAdd(role.to_owned())));
-            assert!(apply(&mut auth, Op::RoleGrantPermission(grant)));
-            assert!(apply(&mut auth, Op::UserGrantRole(membership)));
-        }
-        auth
-    };
+/// Returns a store whose only user has two roles, with these types of permission for one range.
+fn store_with(types: [&[i32]; 2]) -> AuthStore {
+    let mut auth = AuthStore::default();
+    for (name, types) in ROLES.into_iter().zip(types) {
+        let permissions = types.iter().map(|&perm_type| Permission {
+            perm_type,
+            key: "a".into(),
+            range_end: "b".into(),
+        });
+        auth.import_role(Role {
+            name: name.into(),
+            key_permission: permissions.collect(),
+        });
+    }
 
-    let to = store(&[("first", Type::Read), ("second", Type::Write)]);
-    for mut auth in [
-        store(&[("first", Type::Readwrite)]),
-        store(&[("first", Type::Write), ("second", Type::Read)]),
-    ] {
+    auth.import_user(User {
+        name: "till".into(),
+        roles: ROLES[..2].iter().map(|&role| role.to_owned()).collect(),
+        ..User::default()
+    });
+    auth.finish_restore();
+    auth
+}
+
+#[test]
+fn no_step_loses_a_right_that_remains_or_grants_another() {
+    // The last type is unknown.
+    let choices: [&[i32]; 5] = [&[], &[0], &[1], &[2], &[7]];
+    let pairs = choices
+        .iter()
+        .flat_map(|first| choices.map(|second| [*first, second]));
+    let stores: Vec<_> = pairs.map(store_with).collect();
+
+    for from in &stores {
+        let is_known = |role: &Role| role.key_permission.iter().all(|each| each.perm_type != 7);
+        for to in stores.iter().filter(|to| to.roles().all(is_known)) {
+            let (least, most) = (&rights(from) & &rights(to), &rights(from) | &rights(to));
+            let mut auth = from.clone();
+            for step in steps(from, to) {
+                assert!(apply(&mut auth, step.clone()), "{step:?}");
+                let now = rights(&auth);
+                assert!(least.is_subset(&now) && now.is_subset(&most), "{step:?}");
+            }
+            assert!(auth.roles().eq(to.roles()));
+        }
+    }
+}
+
+#[test]
+fn steps_end_the_rights_of_a_range_that_a_role_has_twice() {
+    for to in [store_with([&[0], &[]]), store_with([&[], &[]])] {
+        let mut auth = store_with([&[1, 0], &[]]);
+        assert_ne!(rights(&auth), rights(&to));
+
         for step in steps(&auth, &to) {
             assert!(apply(&mut auth, step.clone()), "{step:?}");
-            assert_eq!(rights(&auth), rights(&to), "{step:?}");
         }
-        assert!(auth.roles().eq(to.roles()));
+        assert_eq!(rights(&auth), rights(&to));
     }
 }
 
