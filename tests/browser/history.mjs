@@ -90,8 +90,8 @@ export async function checkHistory(browser, base, out) {
     await page.goto(`${base}/storage/disks`);
     await page.getByRole("region", { name: "Disk usage by member" }).getByRole("meter").first().waitFor();
     const verdict = page.getByRole("region", { name: "Verdict" });
-    await verdict.getByRole("heading").waitFor();
-    expect(!(await verdict.innerText()).includes("will be full"), "a new cluster has a forecast");
+    // The mock has a day of metrics, in which the database has grown by 100 MiB, and 248 MiB are left.
+    await verdict.getByText(/At the growth of the last 24 hours, the quota will be full in about \d+ (hours|days)/).waitFor();
   });
 
   await check("shares the cursor across charts", async () => {
