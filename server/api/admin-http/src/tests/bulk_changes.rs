@@ -269,6 +269,29 @@ async fn import_overwrites_no_key_modified_since_comparison() {
     assert_error(&early, ErrorCode::FutureRevision, "revision");
 }
 
+/// Otherwise two operations on the same keys would reject each other's transactions until each writes key by key.
+#[tokio::test]
+async fn modified_key_leaves_the_others_in_one_transaction() {
+    let console = TestConsole::with_ada().await;
+    let mut browser = console.browser();
+    browser.sign_in("ada", PASSWORD).await;
+    let line = |number| {
+        let key = base64::encode(format!("many/{number:03}").as_bytes());
+        format!("{{\"key\":\"{key}\",\"value\":\"dg==\"}}\n")
+    };
+    let file: String = (0..200).map(line).collect();
+
+    let compared: BulkChange = import(&browser, None, &file).await.json();
+    put(&mut browser, "many/007", "mine", 0).await;
+    let modified = put(&mut browser, "many/150", "mine", 0).await;
+    let written: BulkChange = import(&browser, Some(compared.revision), &file)
+        .await
+        .json();
+
+    assert_eq!(counts(&written), [198, 0, 0, 0, 2]);
+    assert_eq!(console.member.handle.status().revision, modified + 2);
+}
+
 /// A client that sends empty lines forever must not be able to hold the permit.
 #[tokio::test]
 async fn import_ends_on_stop_or_logout() {

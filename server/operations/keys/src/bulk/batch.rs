@@ -81,27 +81,44 @@ impl<'a> Batch<'a> {
         )))
     }
 
-    async fn apply(&mut self, Transaction { steps, .. }: Transaction) -> Result<(), AdminError> {
-        if steps.is_empty() || !self.permit.should_continue()? || self.write(&steps).await? {
-            return Ok(());
-        }
-
-        for step in &steps {
+    async fn apply(
+        &mut self,
+        Transaction { mut steps, .. }: Transaction,
+    ) -> Result<(), AdminError> {
+        while !steps.is_empty() && self.permit.should_continue()? && !self.write(&steps).await? {
             // This member has applied the rejected transaction, so its index shows the conflicts without a log entry for each.
-            let is_conflict = self.modified(step).is_some()
-                || !self.is_atomic && !self.write(std::slice::from_ref(step)).await?;
-            if is_conflict {
-                self.conflicts += 1;
-                self.permit
-                    .skip_conflict(&self.modified(step).unwrap_or(&step.change).key);
+            let conflicts_before = self.conflicts;
+            steps.retain(|step| match self.modified(step) {
+                Some(change) => {
+                    self.skip(change);
+                    false
+                }
+                None => true,
+            });
+
+            // Without a conflict in the index, the key that rejected it was created, and has been deleted again.
+            match (self.is_atomic, self.conflicts > conflicts_before) {
+                (true, true) => break,
+                (true, false) => return Err(AdminError::key_modified()),
+                (false, true) => {}
+                (false, false) => return self.apply_singly(&steps).await,
             }
         }
+        Ok(())
+    }
 
-        // The key that rejected the transaction was created, and has been deleted again.
-        if self.is_atomic && self.conflicts == 0 {
-            return Err(AdminError::key_modified());
+    async fn apply_singly(&mut self, steps: &[Step]) -> Result<(), AdminError> {
+        for step in steps {
+            if !self.write(std::slice::from_ref(step)).await? {
+                self.skip(self.modified(step).unwrap_or(&step.change));
+            }
         }
         Ok(())
+    }
+
+    fn skip(&mut self, modified: &KeyChange) {
+        self.conflicts += 1;
+        self.permit.skip_conflict(&modified.key);
     }
 
     /// Submits one transaction. Returns `false` if one of its keys was modified.
