@@ -56,8 +56,10 @@ pub fn find_outages(testimony: &Testimony, recorded: &[Pause]) -> Findings {
     let mut findings = Findings::default();
     let mut settled_ms = now_ms.saturating_sub(SETTLING_MS);
     for period in down_periods(&witnesses, now_ms) {
+        // A member that was killed before its first observation has only its gap, which may begin after those of the others.
         let knows_period = |witness: &&Witness<'_>| {
-            witness.since_ms <= period.0 || witness.spans.iter().any(|span| span.contains(period.0))
+            let mut spans = witness.spans.iter();
+            witness.since_ms <= period.0 || spans.any(|span| span.overlap_ms(period) > 0)
         };
         let present = Vec::from_iter(witnesses.iter().filter(knows_period));
 

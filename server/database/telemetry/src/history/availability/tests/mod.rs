@@ -57,6 +57,19 @@ fn blackout_starts_at_the_last_trace_of_any_member() {
 }
 
 #[test]
+fn blackout_before_the_first_observation_of_some_members_is_recorded() {
+    for seconds in [1, 30] {
+        let mut site = Site::just_elected();
+        site.kill(&ALL, 1);
+        site.run(seconds);
+        site.resume(&ALL);
+
+        let expected = format!("Down for up to {} s: {CRASH}", seconds + 2);
+        assert_eq!(site.outages(), [expected]);
+    }
+}
+
+#[test]
 fn outage_is_recorded_from_five_seconds() {
     for seconds in 2..16 {
         let mut site = Site::new();

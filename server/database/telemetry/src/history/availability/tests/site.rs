@@ -56,6 +56,21 @@ impl Site {
         site
     }
 
+    /// Returns a new site in which only `a` has made an observation. The others learn of its election a second later.
+    pub(super) fn just_elected() -> Self {
+        let mut site = Self::default();
+        site.start(&ALL);
+        site.elect(0);
+        let view = site.view(0);
+        site.update(0, |tracker, now| tracker.observe(&view, now));
+
+        site.now_s += 1;
+        for index in [1, 2] {
+            site.update(index, |tracker, now| tracker.record_election(1, now));
+        }
+        site
+    }
+
     pub(super) fn moment(&self, index: usize) -> Moment {
         let host = &self.hosts[index];
         Moment {
