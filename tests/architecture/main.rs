@@ -1,5 +1,5 @@
 //! Structural rules of the workspace that neither clippy nor cargo-deny can check: dependencies between crates
-//! (`dependencies.rs`) and between their folders (`layers.rs`), cargo features (`features.rs`), import cycles
+//! (`dependencies/`) and between their folders (`layers.rs`), cargo features (`features.rs`), import cycles
 //! (`module_cycles/`), where files are synced (`durability.rs`), who uses the Raft library (`raft_library.rs`), and where
 //! admin requests run (`request_memory.rs`).
 
