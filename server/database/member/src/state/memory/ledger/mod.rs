@@ -2,8 +2,8 @@
 //!
 //! Requests share the *room* that stored memory, standing memory and buffers leave. The rules for them are:
 //!
-//! 1. One client holds at most seven eighths of the room. A request that needs more is rejected. It is told to ask for less
-//!    only if it was too large from the start, even without the buffers. Otherwise it may be retried.
+//! 1. One client holds at most seven eighths of the room. A request that needs more is rejected: as too large if it did not
+//!    fit from the start, even without the buffers, and otherwise with an error that allows a retry.
 //! 2. Requests that do not fit wait in line, which is served in rounds, with one request of each client per round.
 //! 3. Later requests may overtake as long as they hold no more than an eighth of the room together. The request that they
 //!    overtake cannot need that eighth, so it is not starved.
