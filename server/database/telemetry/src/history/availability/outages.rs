@@ -120,7 +120,10 @@ fn down_periods(witnesses: &[Witness<'_>], now_ms: u64) -> Vec<Period> {
 fn is_recorded((start, end): Period, recorded: &[Pause]) -> bool {
     recorded.iter().any(|known| {
         let length_ms = known.outage.duration_ms.unwrap_or(0);
-        known.end_unix_ms.saturating_sub(length_ms) <= end && start < known.end_unix_ms
+        let overlaps =
+            known.end_unix_ms.saturating_sub(length_ms) <= end && start < known.end_unix_ms;
+        // A brief pause is not listed, so it cannot stand for an outage that it touches.
+        overlaps && !(known.is_brief && is_outage(end - start))
     })
 }
 

@@ -69,6 +69,27 @@ fn blackout_before_the_first_observation_of_some_members_is_recorded() {
     }
 }
 
+/// The bounds of gaps vary by a millisecond from query to query, so an outage's first moment can once seem to be a pause.
+#[test]
+fn recorded_brief_pause_hides_no_outage() {
+    let mut site = Site::new();
+    site.kill(&[1, 2], 100);
+    site.run(20);
+
+    let mut brief = site.pending().pop().expect("an ongoing outage");
+    brief.is_brief = true;
+    brief.end_unix_ms = brief.outage.start_unix_ms + 3;
+    brief.outage.duration_ms = Some(3);
+    brief.outage.is_ongoing = false;
+    site.recorded.push(brief);
+    site.resume(&[1, 2]);
+
+    assert_eq!(
+        site.outages(),
+        ["Down for 21 s: no quorum, because b and c were unavailable"]
+    );
+}
+
 #[test]
 fn outage_is_recorded_from_five_seconds() {
     for seconds in 2..16 {

@@ -219,6 +219,11 @@ impl Site {
         }
     }
 
+    /// Returns the pauses that `a` finds, and that may still change.
+    pub(super) fn pending(&self) -> Vec<Pause> {
+        find_outages(&self.testimony(0), &self.recorded).pending
+    }
+
     /// Does what the control plane of a member does once per second.
     fn settle(&mut self, index: usize) {
         let testimony = self.testimony(index);
