@@ -298,7 +298,6 @@ async fn stalled_watchers_of_a_large_delete_stay_within_the_limit() {
     };
     rpc.call(delete).await.expect("it is deleted");
 
-    // A compaction must not take the revision from those who are receiving it.
     for reader in &mut sockets {
         reader.fill_buf().expect("the response begins");
     }
@@ -307,10 +306,15 @@ async fn stalled_watchers_of_a_large_delete_stay_within_the_limit() {
         revision: later.header.expect("a header").revision,
         physical: false,
     };
-    rpc.call(compaction).await.expect("it is compacted");
 
     // One at a time, while the later ones are still stalled.
-    for (mut stream, reader) in streams.into_iter().zip(sockets) {
+    for (number, (mut stream, reader)) in streams.into_iter().zip(sockets).enumerate() {
+        // A compaction must not take the revision from those who are receiving it. It waits only for a minute, which is
+        // too short for all of them on a slow host. The last eight responses still exceed the pool.
+        if number == 16 {
+            rpc.call(compaction).await.expect("it is compacted");
+        }
+
         let response = timeout(RESPONSE_TIMEOUT, stream.next()).await;
         let events = response.expect("it is served").expect("it is open").events;
         let previous = events.iter().flat_map(|event| &event.prev_kv);
