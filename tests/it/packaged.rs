@@ -59,7 +59,7 @@ fn lacks_the_test_feature_level() {
         let output = describe.args(["upgrade", "--describe-binary"]).output();
         let build: serde_json::Value =
             serde_json::from_slice(&output.expect("starts").stdout).expect("JSON");
-        assert_eq!(build["feature_level_max"], 4, "{build}");
+        assert_eq!(build["feature_level_max"], 5, "{build}");
     }
 }
 

@@ -98,12 +98,12 @@ async fn restarts_one_member_at_a_time_without_losing_writes() {
 
     let script = dir.path().join("outdated-version");
     let build =
-        r#"{"version":"0.4.0","feature_level_min":1,"feature_level_max":2,"checks_settings":true}"#;
+        r#"{"version":"0.5.0","feature_level_min":1,"feature_level_max":3,"checks_settings":true}"#;
     fs::write(&script, format!("#!/bin/sh\necho '{build}'\n")).expect("write");
     install(&script, &binary);
     let (succeeded, output) = upgrade(&cluster, 0).await;
     assert!(
-        !succeeded && output.contains("the earliest release to downgrade to is 0.5.0"),
+        !succeeded && output.contains("the earliest release to downgrade to is 0.6.0"),
         "{output}"
     );
 
@@ -178,7 +178,7 @@ fn wait_for_status(cluster: &Cluster, expected: &str) {
 #[tokio::test]
 #[ignore = "slow tier: long"]
 async fn rollback_is_possible_until_the_upgrade_is_finalized() {
-    const PENDING: &str = "Feature level 4; will be raised to 5 in";
+    const PENDING: &str = "Feature level 5; will be raised to 6 in";
 
     let wait_until_settled = |cluster: &Cluster, level: u64| {
         cluster.wait_output(0, &["status"], |status| !status.contains("Feature level"));
@@ -214,7 +214,7 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
         if is_pending {
             wait_for_status(&cluster, PENDING);
         } else {
-            wait_until_settled(&cluster, 4);
+            wait_until_settled(&cluster, 5);
         }
     }
 
@@ -222,12 +222,12 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
 
     // One member's limit cancels the waiting period, and holds the level against requests on any member.
     cluster.stop(1);
-    cluster.members[1].set_flags(["--max-feature-level=4"]);
+    cluster.members[1].set_flags(["--max-feature-level=5"]);
     cluster.restart(1);
     wait_for_status(&cluster, "max-feature-level");
     for member in &cluster.members {
         let held = until(|| kvorum_tests::cli::succeeded(&member.run_cli(&finalize)));
-        assert!(held.contains("already 4"), "{held}");
+        assert!(held.contains("already 5"), "{held}");
     }
 
     cluster.stop(1);
@@ -235,12 +235,12 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
     cluster.restart(1);
     wait_for_status(&cluster, PENDING);
     let finalized = text(&run_cli(&cluster.members[0].data_dir, &finalize));
-    assert!(finalized.contains("from 4 to 5"), "{finalized}");
+    assert!(finalized.contains("from 5 to 6"), "{finalized}");
     cluster.wait_converged().await;
 
     // Neither the command nor a manual restart runs the previous version now.
     install_previous();
-    let too_old = "the cluster is at feature level 5";
+    let too_old = "the cluster is at feature level 6";
     let (succeeded, output) = upgrade(&cluster, 0).await;
     assert!(!succeeded && output.contains(too_old), "{output}");
 
@@ -251,7 +251,7 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
 
     install_next();
     cluster.restart(0);
-    wait_until_settled(&cluster, 5);
+    wait_until_settled(&cluster, 6);
 }
 
 #[test]

@@ -154,7 +154,7 @@ settings! {
             .scope(Both, "Cluster name").validator(validators::cluster_name);
         MAX_FEATURE_LEVEL "max-feature-level" integer(1, u32::MAX as u64)
             "Highest feature level that the cluster may enable. Set it before an upgrade to keep a downgrade possible"
-            .defaults_to("no limit").example("3").see("[Upgrade](upgrade.md)");
+            .defaults_to("no limit").example("4").see("[Upgrade](upgrade.md)");
     }
     Certificates {
         TLS_MIN_VERSION "tls-min-version" text("VERSION") "Minimum TLS version: `TLS1.2` or `TLS1.3`"

@@ -86,8 +86,10 @@ impl FeatureLevel {
     pub const V0_5: Self = Self(3);
     /// Level of release 0.6.
     pub const V0_6: Self = Self(4);
+    /// Level of release 0.7.
+    pub const V0_7: Self = Self(5);
     /// Exists only in test builds, and enables `TestCommand`. It stays one above the highest released level.
-    pub const TEST: Self = Self(5);
+    pub const TEST: Self = Self(6);
 }
 
 impl fmt::Display for FeatureLevel {

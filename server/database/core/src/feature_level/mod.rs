@@ -5,8 +5,12 @@
 //! (`replica/upgrade.rs`). Until then, every member can be rolled back to its previous binary. A member that encounters
 //! unknown data stops instead of skipping it (`decode`).
 //!
-//! To add a feature: add a constant to [`FeatureLevel`], raise [`SupportedLevels::RELEASE`] and [`FeatureLevel::TEST`],
-//! and return the constant from `required_level` for the new commands.
+//! **Whatever changes the result of applying an entry begins at a new level.** Below that level, and in the replay of old
+//! entries, a member decides exactly as the previous release does, so the code for the earlier decision stays. A new
+//! variant in a replicated record needs the new level too.
+//!
+//! The changes since 0.6.0 begin at [`FeatureLevel::V0_7`]; return it from `required_level` for a new command. To add a
+//! level, add a constant to [`FeatureLevel`], and raise [`SupportedLevels::RELEASE`] and [`FeatureLevel::TEST`].
 
 mod decode;
 
@@ -34,7 +38,7 @@ pub struct SupportedLevels {
 impl SupportedLevels {
     /// Levels of a packaged binary.
     pub const RELEASE: Self = Self {
-        max: FeatureLevel::V0_6,
+        max: FeatureLevel::V0_7,
     };
 
     /// Levels of a binary that stands in for the next release in tests.
