@@ -143,7 +143,6 @@ fn first_password_waits_for_feature_level_4() {
     let mut command = member.cli(&["user", "passwd", "report", "--interactive=false"]);
     command.stdin(File::open(&input).expect("it exists"));
 
-    let error =
-        succeeded(&command.output().expect("it starts")).expect_err("0.5.0 cannot apply it");
+    let error = succeeded(&command.output().expect("it starts")).expect_err("the level is too low");
     assert!(error.contains("kvorum upgrade finalize"), "{error}");
 }

@@ -155,7 +155,7 @@ fn dismissals_are_converted_and_concurrent_ones_all_count() {
     };
     wait_for_all(&member, false);
 
-    // The first one is dismissed as in 0.5.0.
+    // The first one is dismissed in the format of feature level 3.
     let (now_ms, serial) = (Timestamp::now().unix_ms(), serial.as_str().expect("text"));
     let entry = format!("instance {now_ms} write 127.0.0.21 {serial} till");
     let setting = format!("dismissed-advice={}", json!(["no-backups", entry]));

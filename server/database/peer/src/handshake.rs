@@ -202,17 +202,17 @@ mod tests {
     }
 
     #[test]
-    fn rejects_releases_before_0_5_0_with_the_upgrade_path() {
+    fn rejects_releases_before_0_6_0_with_the_upgrade_path() {
         let from = |release: &str| HandshakeRequest {
             server_version: format!("3.6.0+kvorum.{release}"),
             ..hello()
         };
         let checked = |hello| check(&hello, CallKind::Control, Some(LOCAL), &BTreeSet::new());
 
-        for release in ["0.5.0", "0.10.0", "1.0.0-rc.1"] {
+        for release in ["0.6.0", "0.10.0", "1.0.0-rc.1"] {
             assert_eq!(checked(from(release)), Ok(Some(MemberId(2))), "{release}");
         }
-        for release in ["0.1.0", "0.4.0"] {
+        for release in ["0.1.0", "0.5.0", "0.5.9"] {
             assert_eq!(checked(from(release)), Err(Reason::Protocol), "{release}");
             let text = describe(Reason::Protocol, &from(release), Some(LOCAL));
             assert!(text.starts_with(&format!("kvorum {release} cannot run")));

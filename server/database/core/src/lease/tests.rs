@@ -170,7 +170,7 @@ fn key_memory_follows_the_largest_lease() {
     assert_eq!(lessor.key_memory().attached_bytes(), 0);
 }
 
-/// A restore can put such a lease into a cluster that members of 0.5.0 join, whose rows and decisions must be the same.
+/// A restore can put such a lease into a cluster at level 3, whose entries every release must apply in the same way.
 #[test]
 fn stored_owner_has_no_effect_below_level_4() {
     let mut owning = Lessor::new(1);

@@ -1,7 +1,7 @@
 //! Dismissed warnings about failing instances.
 //!
 //! They are one versioned record. Before feature level 4, they are entries of the setting `dismissed-advice`, where members of
-//! 0.5.0 read them.
+//! 0.6.0 read and write them.
 
 use std::fmt;
 

@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn queries_have_the_format_of_0_4_0() {
+    fn queries_have_the_format_of_0_6_0() {
         let request = LogRequest::default();
         let traffic = Traffic {
             span_s: 60,

@@ -25,14 +25,14 @@ fn outdated_release_is_named_as_the_cause() {
     let mut cluster = Cluster::new();
     for member in [1, 2] {
         cluster.set_reachable(member, false);
-        cluster.overview.members[member].version = Some("0.4.0".into());
+        cluster.overview.members[member].version = Some("0.5.0".into());
     }
     cluster.evaluate();
     cluster.evaluate();
 
     let detail = &cluster.check(CheckName::Quorum).detail;
     assert!(detail.contains("release of b and c is too old"), "{detail}");
-    assert!(detail.contains("all members to 0.5.0 first"), "{detail}");
+    assert!(detail.contains("all members to 0.6.0 first"), "{detail}");
 }
 
 #[test]
