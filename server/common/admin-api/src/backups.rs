@@ -272,7 +272,6 @@ pub struct BackupTestResult {
     /// True if the member was not tested because it is unreachable.
     pub is_unreachable: bool,
     /// True if only the deletion has failed, as in an immutable target. The member can save backups.
-    #[serde(default)]
     pub is_deletion_error: bool,
 }
 

@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use kvorum_admin::queries;
 use kvorum_admin_api::queries::TrafficQuery;
-use kvorum_admin_api::{
-    HistoryPoint, MemberReport, MemberResponse, Rate, TrafficRates, TrafficReport,
-};
+use kvorum_admin_api::{HistoryPoint, MemberReport, Rate, TrafficRates, TrafficReport};
 use kvorum_core::MemberId;
 use kvorum_member::{AdminError, MemberHandle};
 use kvorum_types::Timestamp;
@@ -41,17 +39,7 @@ pub(crate) async fn traffic(
         age_s: age.map(|age| age.as_secs()),
         age_subsec_ms: age.map(|age| age.subsec_millis()),
     };
-    let mut members = console.admin.queries.query_all(query).await;
-
-    // Members of 0.5.0 do not report the time that their averages cover.
-    for member in &mut members {
-        if let MemberResponse::Report(report) = &mut member.response
-            && report.covered_s <= 0.0
-            && !report.clients.is_empty()
-        {
-            report.covered_s = span_s as f64;
-        }
-    }
+    let members = console.admin.queries.query_all(query).await;
 
     let mut sum = TrafficReport::sum(members.iter().filter_map(MemberReport::report).cloned());
     let end = now - age.unwrap_or_default();

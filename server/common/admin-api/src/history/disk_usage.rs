@@ -30,7 +30,8 @@ pub struct DiskReport {
     pub is_compacting: bool,
     /// True if the `NOSPACE` alarm is active, so all members reject writes.
     pub has_alarm: bool,
-    /// Always true, because there is no forecast. Members of 0.5.0 require the field.
+    /// Always true, and sent only because members of 0.6.0 require the field. A later release will omit it.
+    #[serde(default)]
     pub is_growth_unknown: bool,
     /// True if little space is left before the disk is full.
     pub is_low: bool,

@@ -20,13 +20,10 @@ pub struct TrafficReport {
     /// Names of the members that did not respond.
     pub unreachable_members: Vec<String>,
     /// Part of `total` whose clients and prefixes are unknown, because their member was restarted or removed, or did not respond.
-    #[serde(default)]
     pub unattributed: TrafficRates,
     /// Names of those members.
-    #[serde(default)]
     pub unattributed_members: Vec<String>,
     /// Part of the requested span that any member has statistics for, in seconds. All rates are averages over it.
-    #[serde(default)]
     pub covered_s: f64,
 }
 

@@ -187,8 +187,7 @@ pub struct KeyPlan {
     /// The names in `except` that match no key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmatched_exclusions: Vec<ByteString>,
-    /// Name of the cluster whose keys were compared; empty from a member before 0.6.0.
-    #[serde(default)]
+    /// Name of the cluster whose keys were compared.
     pub cluster_name: String,
 }
 

@@ -29,7 +29,6 @@ pub struct PeerHistory {
     /// Time of the last point received from it, in Unix seconds.
     pub last_unix_s: u64,
     /// True if its points are still arriving.
-    #[serde(default)]
     pub is_current: bool,
     /// Points in the requested span, oldest first.
     pub points: Vec<HistoryPoint>,

@@ -181,7 +181,6 @@ impl MemberChecks {
             transfers: declared_hosts::transfers(&self.handle),
             memory: self.handle.memory().usage().into(),
             outages: self.handle.telemetry().history().availability_version(),
-            put_bytes: self.handle.put_space_bytes(),
             is_starting: !self.handle.is_ready(),
             failovers: count_failovers(&leader_changes, now),
             has_backup_target: settings.get(BACKUP_TARGET).is_some(),

@@ -38,11 +38,9 @@ pub(crate) const OTHER_BINARY: &str = "another binary is installed on its host, 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BuildInfo {
     version: String,
-    /// Always 1. 0.5.0 requires the field.
-    #[serde(default)]
-    feature_level_min: u32,
     feature_level_max: u32,
-    /// Always true. A binary that lacks the field is rejected, because it would ignore [`CHECK_SETTINGS_VARIABLE`].
+    /// Always true, and sent only because 0.6.0 requires the field.
+    #[serde(default)]
     checks_settings: bool,
 }
 
@@ -52,7 +50,6 @@ impl BuildInfo {
     pub fn this_build() -> Self {
         Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            feature_level_min: FeatureLevel::BASE.0,
             feature_level_max: supported_levels().max.0,
             checks_settings: true,
         }
@@ -211,6 +208,8 @@ impl Executable {
 fn check_installed(path: &Path, level: FeatureLevel) -> Result<String, String> {
     let name = path.display();
     let build = describe(path).map_err(|error| format!("failed to run {name}: {error}"))?;
+
+    // This comes first, because an outdated binary may ignore `CHECK_SETTINGS_VARIABLE` and start a member.
     if is_outdated(&build.version) {
         return Err(format!(
             "{name} is kvorum {}, but the earliest release to downgrade to is {EARLIEST_PEER}",

@@ -42,9 +42,6 @@ pub(crate) struct MemberHealth {
     pub(crate) transfers: Vec<TransferReport>,
     /// Memory pool.
     pub(crate) memory: MemoryReport,
-    /// Disk space that is left for puts, in bytes. Members read it from the pongs, but 0.5.0 requires the field.
-    #[serde(default)]
-    pub(crate) put_bytes: u64,
     /// True if this member has not caught up with a leader since its start.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_starting: bool,
@@ -119,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_the_fields_of_0_5_0_with_a_check_of_a_later_release() {
+    fn reads_the_fields_of_0_6_0_with_a_check_of_a_later_release() {
         let known = HealthCheck::unknown(CheckName::SlowDisk);
         let mut later = json!(known);
         later["name"] = json!("not-invented-yet");

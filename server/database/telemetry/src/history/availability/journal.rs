@@ -1,7 +1,6 @@
 //! What a member remembers about availability across restarts, and its encoding in slots of the history file.
 //!
-//! A slot has a tag and little-endian fields. Each slot stands alone, because any may be lost. 0.5.0 skips the
-//! tags that it does not know, and takes the copy of the recorded pauses for its own.
+//! A slot has a tag and little-endian fields. Each slot stands alone, because any may be lost.
 
 use bytes::{Buf, BufMut};
 use kvorum_admin_api::availability::{Downtime, HostAvailability, Outage, OutageCause};
@@ -63,7 +62,7 @@ impl Journal {
         &self.pauses
     }
 
-    /// Replaces the pauses with the `recorded` ones. Those that 0.5.0 has left stay until their time is `settled`.
+    /// Replaces the pauses with the `recorded` ones. Those from before 0.6.0 stay until their time is `settled`.
     pub(super) fn set_pauses(&mut self, recorded: &[Pause], settled: Timestamp) {
         let is_recorded = |pause: &Pause| recorded.iter().any(|known| known.id() == pause.id());
         self.pauses

@@ -32,14 +32,14 @@ pub(super) const fn is_outage(duration_ms: u64) -> bool {
 pub struct AvailabilityRecord {
     /// Start of its observations, in Unix milliseconds; `None` before the member has seen the cluster work.
     pub(super) since_unix_ms: Option<u64>,
-    /// Time of this report by its clock; `None` from 0.5.0.
-    pub(super) now_unix_ms: Option<u64>,
-    /// True if it sees the cluster work now. Members of 0.5.0 require the field.
+    /// Time of this report by its clock.
+    pub(super) now_unix_ms: u64,
+    /// True if it sees the cluster work now. Sent only because members of 0.6.0 require the field.
+    #[serde(default)]
     pub(super) is_working: bool,
     /// Those that are not settled yet, oldest first.
-    #[serde(default)]
     pub(super) gaps: Vec<Gap>,
-    /// Its copy of the recorded pauses, oldest first. From 0.5.0, its own view of them, and the last one may be ongoing.
+    /// Its copy of the recorded pauses, oldest first. A journal from before 0.6.0 adds its own view of unrecorded ones.
     pub pauses: Vec<Pause>,
     /// The hosts that it has known, including earlier ones.
     pub(super) hosts: Vec<HostAvailability>,

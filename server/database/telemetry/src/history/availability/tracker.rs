@@ -397,7 +397,7 @@ impl Tracker {
 
         AvailabilityRecord {
             since_unix_ms: self.journal.since().map(Timestamp::unsigned_ms),
-            now_unix_ms: Some(now.time.unsigned_ms()),
+            now_unix_ms: now.time.unsigned_ms(),
             is_working: self.resumed.is_some() && !self.is_in_gap,
             gaps,
             pauses: self.journal.pauses().to_vec(),

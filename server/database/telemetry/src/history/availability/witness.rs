@@ -60,7 +60,7 @@ pub(super) fn witnesses<'a>(
         }
     }
 
-    // Members of 0.5.0 have pauses instead of gaps, and so has the journal that one has left behind.
+    // A journal from before 0.6.0 has the member's own pauses instead of gaps.
     let is_new = |pause: &&Pause| !recorded.iter().any(|known| known.id() == pause.id());
     for (witness, (_, record)) in witnesses.iter_mut().zip(records) {
         let pauses = record.pauses.iter().filter(is_new);
@@ -70,8 +70,8 @@ pub(super) fn witnesses<'a>(
     witnesses
 }
 
-/// A member of 0.5.0 that was away has only the leader's estimate of a pause, without a cause. Returns the view of one that
-/// has watched it instead, as that release does.
+/// In a journal from before 0.6.0, a member that was away has only the leader's estimate of a pause, without a cause. Returns
+/// the view of one that has watched it instead.
 fn best_view<'a>(pause: &'a Pause, records: &'a [(String, AvailabilityRecord)]) -> &'a Pause {
     if pause.outage.cause != UNKNOWN {
         return pause;
@@ -88,7 +88,7 @@ fn best_view<'a>(pause: &'a Pause, records: &'a [(String, AvailabilityRecord)]) 
 }
 
 fn witness<'a>(name: &'a str, record: &AvailabilityRecord, now_ms: u64) -> Witness<'a> {
-    let own_now_ms = record.now_unix_ms.unwrap_or(now_ms);
+    let own_now_ms = record.now_unix_ms;
     let shift = |unix_ms: u64| {
         if unix_ms == OPEN || own_now_ms.abs_diff(now_ms) < SKEW_MIN_MS {
             return unix_ms;
@@ -124,11 +124,7 @@ fn witness<'a>(name: &'a str, record: &AvailabilityRecord, now_ms: u64) -> Witne
 
 fn to_span(pause: &Pause) -> Span {
     let outage = &pause.outage;
-    let end_ms = if outage.is_ongoing {
-        OPEN
-    } else {
-        pause.end_unix_ms
-    };
+    let end_ms = pause.end_unix_ms;
     let length_ms = outage.duration_ms.unwrap_or(UNTIMED_MS);
 
     let reason = match &outage.cause {
@@ -143,7 +139,7 @@ fn to_span(pause: &Pause) -> Span {
         cause => Reason::from_cause(cause),
     };
     Span {
-        period: (pause.end_unix_ms.saturating_sub(length_ms), end_ms),
+        period: (end_ms.saturating_sub(length_ms), end_ms),
         gap: Gap {
             start_ms: outage.start_unix_ms,
             end_ms,

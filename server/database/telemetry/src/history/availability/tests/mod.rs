@@ -423,7 +423,7 @@ fn full_disks_are_one_outage_that_a_restart_does_not_erase() {
 }
 
 #[test]
-fn pauses_of_the_previous_release_keep_their_duration_and_cause() {
+fn pauses_in_journals_before_0_6_0_keep_their_duration_and_cause() {
     let record = |name: &str, duration_ms: u64, cause: serde_json::Value| {
         let outage = serde_json::json!({
             "start_unix_ms": 100_000 - duration_ms, "duration_ms": duration_ms, "is_ongoing": false, "cause": cause,
@@ -432,7 +432,7 @@ fn pauses_of_the_previous_release_keep_their_duration_and_cause() {
             "outage": outage, "end_unix_ms": 100_000, "term": 7, "is_brief": false, "was_stopped": false,
         });
         let record = serde_json::json!({
-            "since_unix_ms": 1000, "is_working": true, "pauses": [pause], "hosts": [], "writes": null,
+            "since_unix_ms": 1000, "now_unix_ms": 200_000, "gaps": [], "pauses": [pause], "hosts": [],
         });
         (
             name.to_owned(),
