@@ -44,12 +44,6 @@ impl<'a> Side<'a> {
         self.members.iter().any(|member| member.is_serving)
     }
 
-    /// Returns `true` if a member runs 0.5.0, which compares only sizes and IDs.
-    fn has_old_member(&self) -> bool {
-        let mut members = self.members.iter();
-        members.any(|member| member.now_unix_ms.is_none())
-    }
-
     fn recovered_unix_ms(&self) -> i64 {
         let times = self.members.iter().map(|member| member.recovered_unix_ms);
         times.max().unwrap_or(0)
@@ -59,12 +53,12 @@ impl<'a> Side<'a> {
     fn service_since(&self, claimant: &MemberHost) -> (bool, u64) {
         let (mut was_serving, mut longest_ms) = (false, 0);
         for member in &self.members {
-            let now_ms = member.now_unix_ms();
-            let replaced_ms = if now_ms.abs_diff(claimant.now_unix_ms()) < SKEW_MIN_MS {
+            let now_ms = member.now_unix_ms;
+            let replaced_ms = if now_ms.abs_diff(claimant.now_unix_ms) < SKEW_MIN_MS {
                 claimant.replaced_unix_ms
             } else {
                 let shifted_ms = claimant.replaced_unix_ms.saturating_add(now_ms);
-                shifted_ms.saturating_sub(claimant.now_unix_ms())
+                shifted_ms.saturating_sub(claimant.now_unix_ms)
             };
 
             // A host without a hardware clock resumes at the time of its shutdown. If its clock is behind, it may thus have been
@@ -113,14 +107,13 @@ impl<'a> Side<'a> {
 pub fn split_brain_winner(own: &MemberHost, hosts: &[HostState]) -> Option<u64> {
     let ours = Side::of(own, hosts);
     let wins = |theirs: &Side<'_>| {
-        let is_dated = !ours.has_old_member() && !theirs.has_old_member();
-        if is_dated && (ours.returns_after(theirs) || theirs.returns_after(&ours)) {
+        if ours.returns_after(theirs) || theirs.returns_after(&ours) {
             return ours.returns_after(theirs);
         }
 
         // In a tie, the cluster that was there first stays.
         let rank = |side: &Side<'_>| {
-            let recovered = is_dated.then_some(side.recovered_unix_ms());
+            let recovered = side.recovered_unix_ms();
             (side.members.len(), Reverse(recovered), side.id)
         };
         // Without a quorum, this member may be cut off from the rest of its cluster. Only a majority is then certain to be
@@ -177,7 +170,7 @@ pub fn rejection_by_majority(
 
     if majority.domain != own.domain {
         let created_ms = majority.ca_created_unix_ms;
-        let is_new = majority.now_unix_ms().saturating_sub(created_ms) < NEW_CLUSTER_MS;
+        let is_new = majority.now_unix_ms.saturating_sub(created_ms) < NEW_CLUSTER_MS;
         if is_new && own.ca_created_unix_ms < created_ms && !own.is_serving {
             Some(MajorityRejection::NewerCa)
         } else {
@@ -218,7 +211,7 @@ mod tests {
         MemberHost {
             cluster_id,
             is_serving: served.last().is_some_and(|(_, end)| *end == NOW),
-            now_unix_ms: Some(time(NOW)),
+            now_unix_ms: time(NOW),
             recovered_unix_ms: i64::from(cluster_id == 2),
             replaced_unix_ms: if cluster_id == 2 { time(REPLACED) } else { 0 },
             served: served.iter().map(period).collect(),
@@ -297,17 +290,12 @@ mod tests {
             replaced_unix_ms: 0,
             ..new.clone()
         };
-        let undated = MemberHost {
-            now_unix_ms: None,
-            ..returned.clone()
-        };
 
         for (what, members, stopped) in [
             ("is as large", vec![&old, &new], 2),
             ("is smaller", vec![&old, &new, &new], 1),
             ("has a new member", vec![&old, &returned, &new], 2),
             ("meets a drill", vec![&returned, &returned, &drill], 2),
-            ("runs 0.5.0", vec![&undated, &undated, &new], 2),
         ] {
             let members = Vec::from_iter(members.into_iter().cloned());
             assert_stops(&members, Some(stopped), what);
@@ -319,7 +307,7 @@ mod tests {
         let member = |domain: u8, created_ms, is_serving| MemberHost {
             domain: vec![domain].into(),
             is_serving,
-            now_unix_ms: Some(2 * NEW_CLUSTER_MS),
+            now_unix_ms: 2 * NEW_CLUSTER_MS,
             ca_created_unix_ms: created_ms,
             ..MemberHost::default()
         };

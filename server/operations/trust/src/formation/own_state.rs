@@ -1,7 +1,6 @@
 //! What this member reports to the hosts that may run another cluster, or none.
 
 use kvorum_core::MemberId;
-use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::formation::FORMER_CLUSTER_RECORD;
 use kvorum_member::MemberHandle;
 use kvorum_proto::kvorumpb::{FormerCluster, MemberHost, ServedPeriod};
@@ -55,9 +54,8 @@ impl OwnState {
             domain: keys.domain.0.to_vec().into(),
             is_serving: self.is_serving(),
             has_removed_sender: false,
-            // A new cluster has no level for a moment, which a host with 0.5.0 would take for one that is too low.
-            feature_level: handle.feature_level().level.max(FeatureLevel::UNGATED).0,
-            now_unix_ms: Some(now_ms),
+            feature_level: handle.feature_level().level.0,
+            now_unix_ms: now_ms,
             recovered_unix_ms: recovered.unwrap_or(0),
             replaced_unix_ms: replaced.unwrap_or(0),
             served: served.collect(),
