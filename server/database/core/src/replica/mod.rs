@@ -48,7 +48,6 @@ pub use request::{ReplicaRequest, ReplicaResponse};
 pub use upgrade::UpgradeOptions;
 
 use crate::error::Error;
-use crate::feature_level::FeatureLevel;
 use crate::lease::LeaseKeys;
 use crate::mutants::{self, Mutant};
 use crate::raft_log::{Entry, LogBatch, LogRead, LogRetention};
@@ -698,11 +697,7 @@ impl Replica {
         } else if self.pending_requests.has_unsent() && self.can_reach_leader() {
             let to = MemberId(self.leadership.leader);
             let requests = self.pending_requests.take_unsent(now_ms);
-            let term = if self.state_machine.feature_level().level >= FeatureLevel::V0_6 {
-                self.node.leadership().term
-            } else {
-                Term(0)
-            };
+            let term = self.node.leadership().term;
             for forward in self.pending_requests.messages(requests, term) {
                 out.messages.push(peer_messages::forward(to, forward));
             }
