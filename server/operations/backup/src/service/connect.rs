@@ -3,7 +3,6 @@
 use std::time::Instant;
 
 use kvorum_admin_api::backups::LostPeriod;
-use kvorum_core::feature_level::FeatureLevel;
 use kvorum_member::SITE_RECORD;
 use kvorum_pki::PkiError;
 use kvorum_proto::AuditOperation;
@@ -18,7 +17,7 @@ use super::losses::{Present, add_losses};
 use super::records::{inventory_of, record_inventory, replaced_clusters, site_name};
 use super::site_folder::UsedFolder;
 use super::status::BackupStep;
-use super::writer::{KeyChange, Writer};
+use super::writer::Writer;
 use super::{
     BackupTask, InvalidSetting, LISTING_INTERVAL, LISTING_SPACING, OpenTimeline, settings,
 };
@@ -176,10 +175,6 @@ impl BackupTask {
             self.has_own_generation = true;
         }
 
-        let key_change = previous_key.map(|previous| KeyChange {
-            previous,
-            continues_timeline: self.handle.feature_level().level >= FeatureLevel::V0_6,
-        });
         let new_timeline = TimelineId((random()? >> 32) as u32);
         let summary = self.latest_summary().filter(|_| !self.is_summary_wrong);
         let mut writer = Writer::open(
@@ -187,7 +182,7 @@ impl BackupTask {
             &*self.archive,
             self.own_head,
             summary.as_ref(),
-            key_change,
+            previous_key,
             new_timeline,
         )
         .await?;

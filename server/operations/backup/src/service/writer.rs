@@ -34,14 +34,6 @@ pub(super) struct UploadedSnapshot {
     pub(super) bytes: u64,
 }
 
-/// The recovery key with which the last backups were written, if it has been replaced.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct KeyChange<'a> {
-    pub(super) previous: &'a BackupKey,
-    /// False while a member may run 0.5.0, whose summary drops a handover in the middle of a timeline.
-    pub(super) continues_timeline: bool,
-}
-
 /// The end of the timeline that this member writes. After an error, the last write may or may not be in the target, so
 /// the writer must be opened again.
 #[derive(Debug)]
@@ -101,17 +93,17 @@ impl Writer {
     /// Continues the longest branch of the chain that has `own_head`, or else of the newest one. If this history does not
     /// pass through its end, starts `new_timeline`. With a `summary`, usually only the recent files are listed.
     ///
-    /// After a `key_change`, appends a handover of the files that the previous key has written.
+    /// If the last backups were written with a `previous_key`, appends a handover of those files.
     pub(super) async fn open(
         folder: BackupTarget,
         history: &impl History,
         own_head: Option<Entry>,
         summary: Option<&CatalogSummary>,
-        key_change: Option<KeyChange<'_>>,
+        previous_key: Option<&BackupKey>,
         new_timeline: TimelineId,
     ) -> Result<Self, BackupError> {
         let keys = history.keys()?;
-        let summary = summary.filter(|_| key_change.is_none());
+        let summary = summary.filter(|_| previous_key.is_none());
         let site = Site::open_recent(folder.clone(), &keys.backup_key, keys.readers(), summary);
         let mut writer = Self {
             site: site.await?,
@@ -121,10 +113,10 @@ impl Writer {
             leases: None,
         };
 
-        if let Some(change) = key_change {
+        if let Some(key) = previous_key {
             let mut readers = keys.readers();
-            readers.extend(change.previous.readers());
-            let earlier = Site::open(folder, change.previous, readers).await?;
+            readers.extend(key.readers());
+            let earlier = Site::open(folder, key, readers).await?;
 
             let handover = earlier.handover();
             earlier
@@ -134,16 +126,7 @@ impl Writer {
             writer.site.readers.extend(earlier.readers);
 
             let branch = branch_to_continue(&writer.site.catalog, own_head);
-            let revision = writer.revision();
             writer.resume(branch.as_ref(), history).await?;
-            if !change.continues_timeline {
-                // The earlier timeline gets the changes that it lacks, which are many if the target was unavailable.
-                while writer.revision() < revision && writer.append_changes(history).await? {}
-
-                writer.timeline = new_timeline;
-                writer.head = None;
-                writer.leases = None;
-            }
 
             let entry = writer.next_entry(history, EntryKind::Handover);
             writer.append_encrypted(history, entry, &handover).await?;

@@ -25,7 +25,7 @@ use crate::format::{
 use crate::keys::MemberKeys;
 use crate::service::error::BackupError;
 use crate::service::history::History;
-use crate::service::writer::{KeyChange, UploadedSnapshot, Writer};
+use crate::service::writer::{UploadedSnapshot, Writer};
 use crate::site::Site;
 
 const RETENTION: Duration = Duration::from_secs(600);
@@ -264,10 +264,6 @@ impl World {
         previous_key: Option<&BackupKey>,
     ) -> Result<Writer, BackupError> {
         let (folder, timeline) = (self.folder.clone(), TimelineId(self.random.u32(..)));
-        let key_change = previous_key.map(|previous| KeyChange {
-            previous,
-            continues_timeline: self.random.u32(..4) > 0,
-        });
         let Process {
             store, own_head, ..
         } = &self.processes[index];
@@ -278,12 +274,12 @@ impl World {
                 &ComparesRevisions(store),
                 *own_head,
                 summary,
-                key_change,
+                previous_key,
                 timeline,
             )
             .await
         } else {
-            Writer::open(folder, store, *own_head, summary, key_change, timeline).await
+            Writer::open(folder, store, *own_head, summary, previous_key, timeline).await
         }
     }
 
