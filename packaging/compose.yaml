@@ -20,7 +20,7 @@ secrets:
     environment: BOOTSTRAP_SECRET
 
 x-member: &member
-  image: &image localhost/kvorum:0.6.0
+  image: &image localhost/kvorum:0.7.0
   environment:
     KVORUM_CONFIG: /kvorum.toml
   configs: [kvorum.toml]

@@ -1,5 +1,5 @@
 apiVersion: v2
 name: kvorum
 description: Key-value store with etcd's API, a certificate authority and a web console
-version: 0.6.0
-appVersion: 0.6.0
+version: 0.7.0
+appVersion: 0.7.0
