@@ -5,19 +5,18 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use kvorum_admin_api::health::CheckSeverity;
 use kvorum_member::MemberHandle;
-use kvorum_pki::secret_files;
+use kvorum_member::duty::{self, Duty, Failure, Needs};
+use kvorum_pki::secret_files::{self, SecretFileError};
 use kvorum_storage::data_dir::PKI;
-use tracing::warn;
+use kvorum_telemetry::Condition;
 
 use crate::config::HostSettings;
 use crate::listeners::AdvertisedUrls;
 
 /// Name of the file in `pki/`.
 pub const ENDPOINTS: &str = "endpoints";
-
-/// Interval at which the member list is compared with the file.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct EndpointsFile {
     dir: PathBuf,
@@ -40,35 +39,36 @@ impl EndpointsFile {
     /// until the member is ready, because it may list more members.
     pub(crate) fn create(mut self, handle: &MemberHandle) {
         if !self.dir.join(ENDPOINTS).exists() {
-            self.update(handle);
+            // The duty repeats this, and reports a failure.
+            let _ = self.update(handle);
         }
     }
 
     /// Writes the file if the URLs have changed. This member's URLs come first, because they work without a network.
-    pub(crate) fn update(&mut self, handle: &MemberHandle) {
+    pub(crate) fn update(&mut self, handle: &MemberHandle) -> Result<(), SecretFileError> {
         let own_id = handle.identity().member_id.0;
         let others = handle.members().into_iter().filter(|m| m.id != own_id);
         let all = with_others(&self.own, others.flat_map(|member| member.client_urls));
         if self.written.as_ref() == Some(&all) {
-            return;
+            return Ok(());
         }
 
         let lines: String = all.iter().map(|url| format!("{url}\n")).collect();
-        if let Err(error) = secret_files::write_secret(&self.dir, ENDPOINTS, lines.as_bytes()) {
-            // Commands on this host then need --endpoints.
-            warn!(%error, "failed to write the endpoints file");
-        }
-
+        secret_files::write_secret(&self.dir, ENDPOINTS, lines.as_bytes())?;
         self.written = Some(all);
+        Ok(())
     }
+}
 
-    /// Keeps the file up to date for as long as the member runs.
-    pub(crate) async fn keep_current(mut self, handle: MemberHandle) {
-        let mut ticks = tokio::time::interval(CHECK_INTERVAL);
-        loop {
-            ticks.tick().await;
-            self.update(&handle);
-        }
+impl Duty for EndpointsFile {
+    const NAME: &'static str = "write the endpoints file";
+    const INTERVAL: Duration = Duration::from_secs(1);
+    const NEEDS: Needs = Needs::Ready;
+    /// Commands on this host then need --endpoints if its member is down.
+    const FAILS_AS: Condition = duty::failing(CheckSeverity::Advice);
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        self.update(member).map_err(Failure::error)
     }
 }
 

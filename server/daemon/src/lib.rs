@@ -8,6 +8,7 @@
 extern crate anstream;
 
 pub mod address_monitor;
+mod background;
 pub mod backup;
 pub(crate) mod certificate_names;
 pub mod config;
@@ -19,6 +20,7 @@ pub mod exit;
 pub mod host;
 pub mod listeners;
 pub mod logging;
+mod notices;
 pub(crate) mod reload;
 pub(crate) mod server;
 pub mod startup;

@@ -7,21 +7,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_admin::queries::ClusterQueries;
-use kvorum_admin::{Executable, HealthResults, Notifications, ProcessInfo};
+use kvorum_admin::{Admin, Executable, HealthResults, Notifications, ProcessInfo};
 use kvorum_admin_api::endpoints::{CreateSetupLink, KEY_COMMAND_ROUTES};
-use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_admin_api::{Endpoint as _, OBSERVER_ROUTES};
 use kvorum_admin_http::Login;
 use kvorum_backup::{BackupService, Backups};
 use kvorum_core::MemberId;
-use kvorum_member::{ExitReason, Member, MemberHandle, arbiter, data_loss};
+use kvorum_member::{ExitReason, Member, MemberHandle, arbiter};
 use kvorum_pki::local_socket;
-use kvorum_telemetry::Condition;
-use kvorum_trust::{CertificateManager, replacement};
+use kvorum_trust::CertificateManager;
 use kvorum_v3rpc::{AdminApi, ClientServer, Listener, ServerOptions};
 use sd_notify::NotifyState;
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::address_monitor::AddressMonitor;
@@ -31,34 +30,15 @@ use crate::console_server::{self, ConsoleServer};
 use crate::endpoints_file::EndpointsFile;
 use crate::exit::{ProcessExit, system_error};
 use crate::host::signals::Signals;
-use crate::host::{allocator, process, systemd};
+use crate::host::{process, systemd};
 use crate::listeners::AdvertisedUrls;
 use crate::reload::{LiveSettings, ReadSettings};
 use crate::startup::{Started, failure, launch, slow_start};
 use crate::traces::Traces;
-use crate::{logging, welcome};
+use crate::{background, logging, welcome};
 
 /// Interval between checks for changed certificate files and a changed host address.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-
-const DATA_LOSS: Condition =
-    Condition::new(CheckName::DataLoss, CheckSeverity::Warning, "Data loss");
-const REPLACED: Condition = Condition::new(
-    CheckName::MemberRebuilt,
-    CheckSeverity::Advice,
-    "Corrupt member replaced",
-);
-const KEPT_FILES: Condition = Condition::new(
-    CheckName::KeptFiles,
-    CheckSeverity::Advice,
-    "Earlier files kept",
-);
-
-const UNRESOLVED_NAMES: Condition = Condition::new(
-    CheckName::NameResolution,
-    CheckSeverity::Warning,
-    "Name resolution failing",
-);
 
 /// Exit status after an error that has already been logged.
 type EarlyExit = ProcessExit;
@@ -115,19 +95,17 @@ pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExi
     let clients = start_clients(&member, clients, options, &settings, &urls)?;
 
     runtime.block_on(async {
-        tokio::spawn(allocator::release_unused_memory());
         let traces = start_traces(&settings)?;
 
         let (backups, backup_service) = start_backups(&member, &settings)?;
         let console_url =
             console_server::console_url(&settings, &urls, console_certificate.as_ref());
         let has_login = settings.console_login == Login::Required;
-        let health = HealthResults::default();
         let program = ProcessInfo {
             settings: live.reports(),
             applications: live.applications(),
             users: live.users(),
-            health: health.clone(),
+            health: HealthResults::default(),
             login_url: console_url.clone().filter(|_| has_login),
             console_url,
             notifications: Notifications::default(),
@@ -138,22 +116,21 @@ pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExi
             backups: backup_service.subscribe(),
             backup_service,
         };
-        let console = ConsoleServer::start(
-            console,
-            &member,
-            &settings,
-            console_certificate,
+        let admin = Admin::new(
+            spawn_handle(&member)?,
             program,
-            &admin_api,
-        )?;
-        report_to_systemd(&member, &health)?;
-        start_space_management(&member, &settings)?;
-        serve_replacements(&member)?;
+            settings.cluster.chosen_token(),
+        );
+        let applications_attempted =
+            background::start(&spawn_handle(&member)?, &admin, &settings, &urls);
+        let console =
+            ConsoleServer::start(console, admin, &settings, console_certificate, &admin_api);
 
         let running = RunningServer {
             member,
             clients,
             console,
+            applications_attempted,
             backups,
             signals,
             hangup,
@@ -245,17 +222,6 @@ fn open_local_socket(settings: &HostSettings) -> Option<std::os::unix::net::Unix
         .ok()
 }
 
-fn describe_unresolved_names(handle: &MemberHandle) -> Option<String> {
-    let errors = handle.transport().unresolved_names();
-    (!errors.is_empty()).then(|| {
-        format!(
-            "{} {}. Check the name server and /etc/hosts on its host.",
-            handle.identity().name,
-            errors.join("; ")
-        )
-    })
-}
-
 /// Saves the replicated role if this process was started with another one. Returns `true` if it must restart.
 fn save_changed_role(handle: &MemberHandle, settings: &HostSettings) -> bool {
     let Some(is_arbiter) = handle
@@ -271,45 +237,10 @@ fn save_changed_role(handle: &MemberHandle, settings: &HostSettings) -> bool {
         .is_ok()
 }
 
-/// Starts the tasks that keep the store below its quota, and within what the other members can store. They stop with the runtime.
-fn start_space_management(member: &Member, settings: &HostSettings) -> Result<(), EarlyExit> {
-    let handle = member
-        .spawn_handle()
-        .map_err(|error| system_error("start a thread", &error))?;
-    // etcd leaves the quota and the alarm to the administrator.
-    if settings.etcd.is_none() {
-        tokio::spawn({
-            let handle = handle.clone();
-            async move {
-                let maintenance = handle.maintenance();
-                tokio::join!(
-                    maintenance.limit_quota_to_disks(),
-                    maintenance.recover_from_nospace()
-                );
-            }
-        });
-    }
-    tokio::spawn(kvorum_member::auto_compaction::run(handle.clone()));
-    tokio::spawn(async move { handle.follow_peer_resources().await });
-    Ok(())
-}
-
-/// Starts the task that replaces peers which have lost their data.
-fn serve_replacements(member: &Member) -> Result<(), EarlyExit> {
-    let handle = member
-        .spawn_handle()
-        .map_err(|error| system_error("start a thread", &error))?;
-    tokio::spawn(replacement::serve(handle));
-    Ok(())
-}
-
-/// Starts the task that reports status to systemd.
-fn report_to_systemd(member: &Member, health: &HealthResults) -> Result<(), EarlyExit> {
-    let handle = member
-        .spawn_handle()
-        .map_err(|error| system_error("start a thread", &error))?;
-    tokio::spawn(systemd::report(handle, health.subscribe()));
-    Ok(())
+/// Returns a handle that runs on the current runtime.
+fn spawn_handle(member: &Member) -> Result<MemberHandle, EarlyExit> {
+    let handle = member.spawn_handle();
+    handle.map_err(|error| system_error("start a thread", &error))
 }
 
 /// Starts the backup service, except on an arbiter.
@@ -322,10 +253,7 @@ fn start_backups(
         return Ok((None, service));
     }
 
-    let handle = member
-        .spawn_handle()
-        .map_err(|error| system_error("start a thread", &error))?;
-    let backups = service.start(handle, ClusterQueries::read_peer_spool);
+    let backups = service.start(spawn_handle(member)?, ClusterQueries::read_peer_spool);
     Ok((Some(backups), service))
 }
 
@@ -378,6 +306,8 @@ struct RunningServer<'a> {
     member: Member,
     clients: ClientServer,
     console: ConsoleServer,
+    /// Set after the first attempt to set up the declared applications.
+    applications_attempted: watch::Receiver<bool>,
     backups: Option<Backups>,
     signals: Signals,
     /// SIGHUP, which triggers a reload.
@@ -400,23 +330,20 @@ enum ServerEvent {
 }
 
 impl RunningServer<'_> {
-    /// Announces readiness and starts the background tasks that need a ready member.
+    /// Announces readiness.
     fn on_ready(
         &mut self,
         urls: &AdvertisedUrls,
         settings: &HostSettings,
     ) -> Result<(), EarlyExit> {
-        let handle = self
-            .member
-            .spawn_handle()
-            .map_err(|error| system_error("start a thread", &error))?;
+        let handle = spawn_handle(&self.member)?;
         if let Some(mut endpoints) = EndpointsFile::new(settings, urls) {
-            endpoints.update(&handle);
-            tokio::spawn(endpoints.keep_current(handle.clone()));
+            // Scripts read the file as soon as the member is announced. Its duty reports a failure.
+            let _ = endpoints.update(&handle);
         }
 
         announce(urls);
-        tokio::spawn(systemd::report_ready(self.console.applications_attempted()));
+        tokio::spawn(systemd::report_ready(self.applications_attempted.clone()));
         if settings.etcd.is_some() {
             announce_like_etcd(urls);
         }
@@ -425,7 +352,8 @@ impl RunningServer<'_> {
         let settings = settings.clone();
         let urls = urls.clone();
         tokio::spawn(async move {
-            handle.cluster().commit_addresses().await;
+            // The instructions contain this address. Its duty reports a failure.
+            let _ = handle.cluster().commit_own_address().await;
             match setup_link {
                 setup_link if settings.logging.welcome => {
                     welcome::print(&settings, &urls, &handle, setup_link).await;
@@ -447,10 +375,7 @@ impl RunningServer<'_> {
         let mut files = tokio::time::interval(POLL_INTERVAL);
         let mut address = AddressMonitor::new(settings);
         let mut slow_start = pin!(tokio::time::sleep(slow_start::SLOW_START));
-        let handle = self
-            .member
-            .spawn_handle()
-            .map_err(|error| system_error("start a thread", &error))?;
+        let handle = spawn_handle(&self.member)?;
 
         let cluster_settings = handle.settings();
         let mut settings_changes = cluster_settings.subscribe();
@@ -470,10 +395,6 @@ impl RunningServer<'_> {
                     if let Some(validity) = self.live.server_certificate() {
                         handle.set_server_certificate(validity);
                     }
-                    handle.local_checks().set(DATA_LOSS, data_loss::report(&settings.data_dir));
-                    handle.local_checks().set(REPLACED, replacement::notice(&settings.data_dir, settings.declaration()));
-                    handle.local_checks().set(KEPT_FILES, data_loss::kept_files_notice(&settings.data_dir));
-                    handle.local_checks().set(UNRESOLVED_NAMES, describe_unresolved_names(&handle));
 
                     let has_moved = address.as_mut().is_some_and(AddressMonitor::has_moved);
                     if !has_moved && !save_changed_role(&handle, settings) {

@@ -182,7 +182,9 @@ fn heartbeat_reports_health_and_hides_its_url() {
         );
     }
     let member = &cluster.members[0];
-    member.wait_log(|line| line.contains("failed to send health ping"));
+    member.wait_log(|line| {
+        line.contains("background task failed") && line.contains("send health pings")
+    });
     let settings = member.admin("GET /admin/v1/settings", None).text;
     assert!(settings.contains("health-ping-url"), "{settings}");
     assert!(!(settings + &member.log()).contains("t0ken"));

@@ -13,7 +13,7 @@ pub(crate) async fn list(
     Call { console, .. }: Call,
     _: Empty,
 ) -> Result<NotificationsResponse, AdminError> {
-    notifications::list(&console.admin)
+    notifications::list(&console.admin).await
 }
 
 pub(crate) async fn save(

@@ -162,6 +162,8 @@ checks! {
     SettingNotApplied "setting-not-applied": Member;
     /// A member could not set up an application as its configuration file declares it.
     ApplicationSetup "application-setup": Member;
+    /// A background task of a member keeps failing, and no other check covers it.
+    BackgroundTask "background-task": Member, OutageSymptom;
     /// Backups are not configured. A warning after a takeover from etcd, until it is dismissed.
     NoBackups "no-backups": Quorum, Dismissible;
     /// The backups are on the same disk as the data.

@@ -1,14 +1,13 @@
-//! Starts the control plane, and serves it on the admin socket, the client port and the console's port.
+//! Serves the control plane on the admin socket, the client port and the console's port.
 
 mod accounts;
 mod certificate;
 
 use std::time::Duration;
 
-use kvorum_admin::applications::reconcile_declared;
-use kvorum_admin::{Admin, ProcessInfo, health, notifications, queries, upkeep};
+use kvorum_admin::Admin;
 use kvorum_admin_http::{Console, ConsoleOptions, socket};
-use kvorum_member::{Member, MemberHandle};
+use kvorum_member::MemberHandle;
 use kvorum_v3rpc::{AdminApi, ServerOptions, serve_router};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -16,8 +15,6 @@ use tracing::warn;
 
 use crate::config::{HostSettings, Scheme};
 use crate::endpoints_file::parse_wildcard;
-use crate::exit::ProcessExit;
-use crate::exit::system_error;
 use crate::listeners::{AdvertisedUrls, BoundSocket};
 
 use accounts::Accounts;
@@ -37,41 +34,24 @@ pub(crate) struct ConsoleServer {
     task: Option<JoinHandle<()>>,
     /// Member handle and console URL for the link that creates the first administrator.
     setup_link: Option<(MemberHandle, String)>,
-    /// Set after the first attempt to set up the declared applications.
-    applications_attempted: watch::Receiver<bool>,
 }
 
 impl ConsoleServer {
     /// Starts the console if it is enabled. `certificate` is required for an `https://` console.
     pub(crate) fn start(
         listener: Option<BoundSocket>,
-        member: &Member,
+        admin: Admin,
         settings: &HostSettings,
         certificate: Option<ConsoleCertificate>,
-        program: ProcessInfo,
         client_port: &AdminApi,
-    ) -> Result<Self, ProcessExit> {
+    ) -> Self {
         let (stopping, stop) = watch::channel(false);
-        let handle = member
-            .spawn_handle()
-            .map_err(|error| system_error("start a thread", &error))?;
+        let handle = admin.member.clone();
         let names = certificate
             .as_ref()
             .map(|certificate| certificate.names.clone())
             .unwrap_or_default();
-        let url = program.login_url.clone();
-
-        let admin = Admin::new(handle.clone(), program, settings.cluster.chosen_token());
-        tokio::spawn(queries::serve(admin.queries.clone()));
-        tokio::spawn(health::monitor(admin.clone()));
-        tokio::spawn(upkeep::run(admin.clone()));
-        let (attempted, applications_attempted) = watch::channel(false);
-        tokio::spawn(reconcile_declared(admin.clone(), attempted));
-        tokio::spawn(kvorum_admin::declared_users::run(admin.clone()));
-        tokio::spawn(notifications::run(admin.clone(), settings.data_dir.clone()));
-        if let Some(heartbeat) = settings.health_ping.clone() {
-            tokio::spawn(notifications::send_heartbeats(admin.clone(), heartbeat));
-        }
+        let url = admin.process.login_url.clone();
 
         let public = PublicCertificate::start(settings, certificate.as_ref(), &admin.member);
         let options = ConsoleOptions {
@@ -101,12 +81,11 @@ impl ConsoleServer {
 
         let setup_link = url.map(|url| (handle.clone(), url));
         let Some(listener) = listener else {
-            return Ok(Self {
+            return Self {
                 stopping,
                 task: None,
                 setup_link,
-                applications_attempted,
-            });
+            };
         };
 
         let router = console.browser_router();
@@ -127,17 +106,11 @@ impl ConsoleServer {
             drop(public);
         });
 
-        Ok(Self {
+        Self {
             stopping,
             task: Some(task),
             setup_link,
-            applications_attempted,
-        })
-    }
-
-    /// Returns a flag that is set after the first attempt to set up the declared applications.
-    pub(crate) fn applications_attempted(&self) -> watch::Receiver<bool> {
-        self.applications_attempted.clone()
+        }
     }
 
     /// Takes the handle and URL for the setup link. Returns `None` if login is disabled or they were already taken.

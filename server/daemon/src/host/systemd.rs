@@ -5,6 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use kvorum_admin_api::health::{HealthCheck, alert_severity, needing_attention};
+use kvorum_member::duty::{Duty, Failure, Needs};
 use kvorum_member::{Liveness, MemberHandle};
 use rustix::time::{ClockId, clock_gettime};
 use sd_notify::NotifyState;
@@ -20,7 +21,6 @@ const START_EXTENSION_US: u32 = 120_000_000;
 /// Startup counts as making progress if it uses `START_CPU_TIME_MIN` of CPU time per interval.
 const START_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const START_CPU_TIME_MIN: Duration = Duration::from_millis(5);
-const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) fn notify(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
@@ -91,26 +91,40 @@ fn cpu_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default()
 }
 
-/// Reports role, quorum and the worst failing check, and pings the watchdog, until the member stops.
-pub(crate) async fn report(handle: MemberHandle, checks: watch::Receiver<Vec<HealthCheck>>) {
-    if !is_listening() {
-        return;
-    }
+/// Reports role, quorum and the worst failing check, and pings the watchdog.
+pub(crate) struct StatusReport {
+    checks: watch::Receiver<Vec<HealthCheck>>,
+    watchdog: Watchdog,
+    last_status: String,
+}
 
-    let mut watchdog = Watchdog::new(sd_notify::watchdog_enabled(), Instant::now());
-    let mut last_status = String::new();
-    let mut ticks = tokio::time::interval(STATUS_INTERVAL);
-    loop {
-        ticks.tick().await;
-        let status = describe(&handle) + &describe_worst(&checks.borrow());
-        if status != last_status {
+impl StatusReport {
+    /// Returns `None` unless systemd has started this process.
+    pub(crate) fn new(checks: watch::Receiver<Vec<HealthCheck>>) -> Option<Self> {
+        is_listening().then(|| Self {
+            checks,
+            watchdog: Watchdog::new(sd_notify::watchdog_enabled(), Instant::now()),
+            last_status: String::new(),
+        })
+    }
+}
+
+impl Duty for StatusReport {
+    const NAME: &'static str = "report to systemd";
+    const INTERVAL: Duration = Duration::from_secs(1);
+    const NEEDS: Needs = Needs::Nothing;
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        let status = describe(member) + &describe_worst(&self.checks.borrow());
+        if status != self.last_status {
             notify(&[NotifyState::Status(&status)]);
-            last_status = status;
+            self.last_status = status;
         }
 
-        if watchdog.is_due(handle.liveness(), Instant::now()) {
+        if self.watchdog.is_due(member.liveness(), Instant::now()) {
             notify(&[NotifyState::Watchdog]);
         }
+        Ok(())
     }
 }
 

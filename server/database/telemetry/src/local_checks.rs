@@ -13,6 +13,8 @@ pub struct Condition {
     title: &'static str,
     /// Label and path of the console page that helps.
     link: Option<(&'static str, &'static str)>,
+    /// Tells apart the parts that share a condition.
+    owner: &'static str,
 }
 
 impl Condition {
@@ -24,6 +26,7 @@ impl Condition {
             severity,
             title,
             link: None,
+            owner: "",
         }
     }
 
@@ -34,6 +37,12 @@ impl Condition {
             link: Some((label, path)),
             ..self
         }
+    }
+
+    /// Returns a copy that is set and cleared independently of those of other owners.
+    #[must_use]
+    pub const fn of(self, owner: &'static str) -> Self {
+        Self { owner, ..self }
     }
 
     fn to_check(self, detail: String) -> HealthCheck {

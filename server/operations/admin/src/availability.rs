@@ -10,6 +10,8 @@ use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_admin_api::{LeaderChangeCause, MemberResponse};
 use kvorum_core::MemberId;
 use kvorum_core::console::RECORD_BYTES_MAX;
+use kvorum_member::duty::{Duty, Failure, Needs};
+use kvorum_member::{MemberHandle, Record, RecordError};
 use kvorum_proto::AuditOperation;
 use kvorum_telemetry::Condition;
 use kvorum_telemetry::history::availability::{
@@ -19,39 +21,60 @@ use kvorum_telemetry::history::availability::{
 use crate::context::Admin;
 use crate::queries;
 
-/// Task record with the finished pauses, oldest first, as JSON.
-const RECORD: &str = "outages";
+/// The finished pauses, oldest first.
+const RECORD: Record<Vec<Pause>> = Record::json("outages");
 const WRITES_FAILING: Condition = Condition::new(
     CheckName::WritesFailing,
     CheckSeverity::Critical,
     "Writes failing",
 )
 .with_link("View latency", "/metrics/latency");
-const QUERY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Records the outages, and reports one in which the cluster looks healthy. Never completes. It sends queries only after a
-/// member has seen something that may be an outage.
-pub(crate) async fn record_outages(admin: &Admin) {
-    let member = &admin.member;
-    let mut settled = None;
+/// Records the outages, and reports one in which the cluster looks healthy. It sends queries only after a member has seen
+/// something that may be an outage.
+pub struct OutageRecorder {
+    admin: Admin,
+    /// Versions of the record and of the members' gaps at which nothing was left to record.
+    settled: Option<(u64, Vec<u64>)>,
+}
 
-    loop {
-        tokio::time::sleep(QUERY_INTERVAL).await;
-        let peer_versions = admin.process.health.reported(|report| report.outages);
-        let versions = Some((record_version(admin), peer_versions));
-        let has_gaps = member.telemetry().history().availability_version() > 0;
-        if versions == settled && !has_gaps {
-            continue;
+impl OutageRecorder {
+    /// Creates the duty.
+    #[must_use]
+    pub const fn new(admin: Admin) -> Self {
+        Self {
+            admin,
+            settled: None,
         }
+    }
+}
 
-        let (version, recorded) = recorded(admin);
+impl Duty for OutageRecorder {
+    const NAME: &'static str = "record outages";
+    const INTERVAL: Duration = Duration::from_secs(1);
+    const NEEDS: Needs = Needs::Nothing;
+    const PAUSES_FIRST: bool = true;
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        let admin = &self.admin;
+        let version = record_version(admin);
+        let peer_versions = admin.process.health.reported(|report| report.outages);
+        let versions = Some((version, peer_versions));
+        let has_gaps = member.telemetry().history().availability_version() > 0;
+        if versions == self.settled && !has_gaps {
+            return Ok(());
+        }
+        self.settled = None;
+
+        let recorded = recorded(admin);
         let testimony = query_voters(admin).await;
         let findings = find_outages(&testimony, &recorded);
         report_failing_writes(admin, &findings);
 
         let is_pending = !findings.pending.is_empty();
-        let is_settled = settle(admin, &testimony, findings, version, recorded).await;
-        settled = versions.filter(|_| is_settled && !is_pending);
+        settle(admin, &testimony, findings, version, recorded).await?;
+        self.settled = versions.filter(|_| !is_pending);
+        Ok(())
     }
 }
 
@@ -68,34 +91,33 @@ fn report_failing_writes(admin: &Admin, findings: &Findings) {
         .set(WRITES_FAILING, is_failing.then(|| detail.to_owned()));
 }
 
-/// Adds the finished pauses to this `version` of the record, and drops this member's gaps. Returns `false` if that has to be
-/// repeated, because there is no quorum or another member was faster.
+/// Adds the finished pauses to this `version` of the record, and drops this member's gaps.
 async fn settle(
     admin: &Admin,
     testimony: &Testimony,
     findings: Findings,
     version: u64,
     recorded: Vec<Pause>,
-) -> bool {
+) -> Result<(), Failure> {
     let member = &admin.member;
     let history = member.telemetry().history();
 
     // A member that has just started may not have applied the latest record yet.
     let Some(until) = findings.settled_until.filter(|_| member.is_ready()) else {
-        return false;
+        return Err(Failure::Postponed);
     };
+    // This member keeps its own copy of the pauses, which an unreadable record must not replace either.
+    RECORD.get(&member.console()).map_err(Failure::error)?;
 
     let mut pauses = recorded.clone();
     pauses.extend(worth_keeping(admin, findings.finished));
     correct_restart(admin, &mut pauses);
     if pauses != recorded {
-        let value = encode(&mut pauses);
-        let stored = member
-            .settings()
-            .put_record(RECORD, version, value.into())
-            .await;
-        if stored.is_err() {
-            return false;
+        fit_into_record(&mut pauses);
+        match RECORD.replace(member, version, Some(&pauses)).await {
+            // All members race for each outage. The next step starts from what the winner has recorded.
+            Err(RecordError::Changed) => return Err(Failure::Postponed),
+            stored => stored?,
         }
 
         for pause in pauses
@@ -112,7 +134,7 @@ async fn settle(
     {
         history.inherit_hosts(&availability.hosts);
     }
-    true
+    Ok(())
 }
 
 /// Drops the pauses that are too brief for an outage, except those before an election that its leader cannot explain.
@@ -149,40 +171,34 @@ fn correct_restart(admin: &Admin, pauses: &mut [Pause]) {
     }
 }
 
-/// Returns the value of the record, and drops the oldest pauses that do not fit into it.
-fn encode(pauses: &mut Vec<Pause>) -> Vec<u8> {
+/// Sorts the pauses, and drops the oldest that do not fit into the record.
+fn fit_into_record(pauses: &mut Vec<Pause>) {
     pauses.sort_by_key(|pause| pause.end_unix_ms);
     pauses.drain(..pauses.len().saturating_sub(PAUSES_MAX));
 
-    loop {
-        let value = serde_json::json!(pauses).to_string();
-        if value.len() <= RECORD_BYTES_MAX {
-            return value.into_bytes();
-        }
+    while serde_json::json!(pauses).to_string().len() > RECORD_BYTES_MAX {
         pauses.remove(0);
     }
 }
 
 /// Returns a number that changes with the record.
 pub(crate) fn record_version(admin: &Admin) -> u64 {
-    let record = admin.member.settings().record(RECORD);
-    record.map_or(0, |(version, _)| version)
+    RECORD.version(&admin.member.console())
 }
 
-/// Returns the version of the record, and its pauses, oldest first.
-pub(crate) fn recorded(admin: &Admin) -> (u64, Vec<Pause>) {
-    let (version, value) = admin.member.settings().record(RECORD).unwrap_or_default();
-    let mut pauses: Vec<Pause> = serde_json::from_slice(&value).unwrap_or_default();
+/// Returns the recorded pauses, oldest first. If the record is unreadable, which [`OutageRecorder`] reports, there are none.
+pub(crate) fn recorded(admin: &Admin) -> Vec<Pause> {
+    let console = admin.member.console();
+    let mut pauses = RECORD.get(&console).ok().flatten().unwrap_or_default();
 
     // A backup has the record of the original cluster, without the disaster that followed.
-    let console = admin.member.console();
     let mut events = console.events(u64::MAX);
     let restore = events.find(|event| event.operation == AuditOperation::ClusterRestored.as_str());
     let restored_ms = restore.map_or(0, |event| event.unix_ms);
     if restored_ms <= admin.member.time().now.unix_ms() {
         pauses.retain(|pause| pause.end_unix_ms >= restored_ms.unsigned_abs());
     }
-    (version, pauses)
+    pauses
 }
 
 /// Returns the last 14 days; `None` if no reachable member has seen the cluster work yet.
@@ -199,7 +215,7 @@ pub(crate) async fn pauses(admin: &Admin) -> Vec<Pause> {
 
 /// Returns the recorded pauses, and those that will be.
 fn all_pauses(admin: &Admin, testimony: &Testimony) -> Vec<Pause> {
-    let (_, mut pauses) = recorded(admin);
+    let mut pauses = recorded(admin);
 
     // Without a majority, this member may be unable to apply a record that it has seen before.
     if !testimony.has_majority() {

@@ -33,8 +33,7 @@ impl Admin {
     /// Creates the control plane. `cluster_name` is displayed unless a cluster setting overrides it. Without
     /// either, the name is derived from the cluster CA, or else from the cluster ID.
     ///
-    /// The caller spawns the background tasks: [`crate::queries::serve`], [`crate::health::monitor`], [`crate::upkeep::run`] and
-    /// [`crate::notifications::run`].
+    /// The caller starts the background work.
     #[must_use]
     pub fn new(member: MemberHandle, process: ProcessInfo, cluster_name: Option<String>) -> Self {
         let overview =

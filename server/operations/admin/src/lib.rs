@@ -14,7 +14,7 @@ mod context;
 pub mod declared_users;
 pub mod events;
 pub mod health;
-mod history_exchange;
+pub mod history_exchange;
 pub mod lockout;
 pub mod members;
 pub mod notifications;
@@ -31,7 +31,6 @@ pub mod setup_links;
 pub mod status;
 pub mod support_bundle;
 pub mod upgrade;
-pub mod upkeep;
 pub mod user_changes;
 pub mod users;
 

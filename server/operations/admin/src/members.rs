@@ -165,7 +165,7 @@ fn explain_change(error: MembershipError) -> AdminError {
 
 /// Fails if the cluster uses its own CA: a member added without `kvorum join` would have no certificate.
 async fn reject_with_cluster_ca(admin: &Admin, alternative: &str) -> Result<(), AdminError> {
-    admin.member.ca().wait_created().await;
+    admin.member.wait_for_cluster_key().await;
     if admin.member.ca_state().member_statuses.is_empty() {
         return Ok(());
     }

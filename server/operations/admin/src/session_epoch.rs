@@ -3,47 +3,41 @@
 //! Sessions are not stored, so a revocation only suspends them: they would be accepted again once it is undone. Undoing it
 //! therefore starts a new epoch. The epoch is the version of a task record, which every release replicates.
 
-use kvorum_core::auth::ROOT_USER;
-use kvorum_member::{AdminError, MemberHandle};
-use kvorum_proto::kvorumpb::{RecordPut, SetupLinkCreate, console_op::Op};
+use std::fmt::Display;
 
-fn record_name(user: &str) -> String {
-    format!("session-epoch/{user}")
-}
+use bytes::Bytes;
+use kvorum_core::auth::ROOT_USER;
+use kvorum_member::{AdminError, MemberHandle, Record};
+use kvorum_proto::kvorumpb::{SetupLinkCreate, console_op::Op};
+
+/// One for each user. It has no value.
+const RECORDS: Record<Bytes> = Record::bytes("session-epoch/");
 
 /// Returns the epoch of a user, as this member has applied it. The first one is 0.
 #[must_use]
 pub fn current(member: &MemberHandle, user: &str) -> u64 {
-    let console = member.console();
-    let record = console.record(&record_name(user));
-    record.map_or(0, |record| record.version)
+    RECORDS.of(user).version(&member.console())
 }
 
 /// Ends all sessions of a user, and the login links that could open one.
 pub(crate) async fn advance(member: &MemberHandle, user: &str) -> Result<(), AdminError> {
-    let record = RecordPut {
-        name: record_name(user),
-        expected_version: current(member, user),
-        ..RecordPut::default()
-    };
-
-    apply(member, vec![Op::Record(record)]).await?;
+    let epoch = current(member, user);
+    let advanced = RECORDS.of(user).replace(member, epoch, None).await;
+    advanced.map_err(not_ended)?;
     end_links(member, user).await
 }
 
 /// Ends the login links of a user.
 pub(crate) async fn end_links(member: &MemberHandle, user: &str) -> Result<(), AdminError> {
-    apply(member, expiring_links(member, user)).await
-}
-
-async fn apply(member: &MemberHandle, changes: Vec<Op>) -> Result<(), AdminError> {
-    for change in changes {
-        member.console_change(change).await.map_err(|error| {
-            let message = format!("failed to end the user's sessions: {error}; try again");
-            AdminError::unavailable(message)
-        })?;
+    for change in expiring_links(member, user) {
+        member.console_change(change).await.map_err(not_ended)?;
     }
     Ok(())
+}
+
+fn not_ended(error: impl Display) -> AdminError {
+    let message = format!("failed to end the user's sessions: {error}; try again");
+    AdminError::unavailable(message)
 }
 
 /// The log has no command that deletes a link, so each is replaced with an expired one. That requires root, or a user with a

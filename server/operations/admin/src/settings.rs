@@ -86,7 +86,7 @@ async fn attempt(
     }
 
     let settings = admin.member.settings();
-    let update = settings.prepare(changes)?;
+    let update = settings.prepare(changes).await?;
     check_on_members(admin, &update).await?;
     Ok(settings.commit(author, update).await?)
 }

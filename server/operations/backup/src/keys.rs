@@ -1,13 +1,14 @@
 //! The keys with which a member writes and reads backups.
 
 use bytes::Bytes;
+use kvorum_member::Record;
 use kvorum_pki::recovery_key::BackupKey;
 use kvorum_pki::seal::{self, ClusterKey};
 
 use crate::format::{DecryptionKeys, PublicKey};
 
-/// Task record with the key of the last backups. A new key takes over their files once, and never trusts it again.
-pub(crate) const KEY_RECORD: &str = "backup-writer-key";
+/// The key of the last backups, as [`MemberKeys::save`] returns it. A new key takes over their files once, and never trusts it again.
+pub(crate) const KEY_RECORD: Record<Bytes> = Record::bytes("backup-writer-key");
 
 const SEAL_PURPOSE: &[u8] = b"kvorum saved backup key";
 

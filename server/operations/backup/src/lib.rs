@@ -41,8 +41,8 @@ pub use format::{
 };
 pub use offline::{
     ForceNewClusterOptions, ForcedCluster, LogPosition, MemberFilesSummary, OfflineError,
-    PLACEHOLDER, VerifyReport, check_snapshot, file_hash, force_new_cluster, has_cluster_ca,
-    initial_metadata, inspect, is_database_copy, is_placeholder, keep_ended_access,
+    PLACEHOLDER, RECOVERY_RECORD, VerifyReport, check_snapshot, file_hash, force_new_cluster,
+    has_cluster_ca, initial_metadata, inspect, is_database_copy, is_placeholder, keep_ended_access,
     remove_other_members, snapshot_hash, snapshot_status, temp_file, verify,
 };
 pub use restore::{

@@ -8,6 +8,7 @@ use kvorum_core::Error;
 use kvorum_core::ca::{
     CaError, CaState, ISSUING_KEY_AAD, ROOT_KEY_AAD, access_end, declared_serial,
 };
+use kvorum_member::duty::Failure;
 use kvorum_member::{AdminError, ClusterKeySource};
 use kvorum_pki::age_keys::{PrivateKey, PublicKey};
 use kvorum_pki::seal::{self, ClusterKey};
@@ -88,6 +89,19 @@ impl From<CaRequestError> for AdminError {
             _ => ErrorCode::Unprocessable,
         };
         Self::new(code, error.to_string())
+    }
+}
+
+impl From<CaRequestError> for Failure {
+    fn from(error: CaRequestError) -> Self {
+        match error {
+            // Another member won the race.
+            CaRequestError::Rejected(Error::Ca(
+                CaError::VersionMismatch | CaError::Exists | CaError::LockoutInProgress,
+            )) => Self::transient(error),
+            CaRequestError::Rejected(error) => error.into(),
+            _ => Self::error(error),
+        }
     }
 }
 
@@ -352,6 +366,10 @@ impl CaKeyStore {
 }
 
 impl ClusterKeySource for CaKeyStore {
+    fn is_holder(&self, ca_state: &CaState) -> bool {
+        self.envelope(ca_state).is_some()
+    }
+
     fn open_cluster_key(&self, ca_state: &CaState) -> Option<ClusterKey> {
         self.cluster_key(ca_state).ok()
     }

@@ -28,7 +28,7 @@ pub use certificates::member_certificate::has_certificate_for;
 pub use certificates::new_member::{create_ca, migrate_ca, saved_cluster_key};
 pub use certificates::options::CaOptions;
 pub use certificates::user_sections::SectionReporter;
-pub use formation::{FormationProgress, OldFiles, WaitingHost, reinstate};
+pub use formation::{FORMER_CLUSTER_RECORD, FormationProgress, OldFiles, WaitingHost, reinstate};
 pub use handle::{CaHandle, MemberCa};
 pub use join::client::{JoinError, JoinOptions, JoinedMember, enroll, join, rejoin, renew};
 pub use key_store::{CaRequestError, CertificateLifetimes, MemberCertError};

@@ -36,7 +36,7 @@ pub(crate) async fn overview(
     Call { console, .. }: Call,
     _: Empty,
 ) -> Result<BackupOverview, AdminError> {
-    let view = console.member.settings().view();
+    let view = console.member.settings().view_with_secrets().await;
     let definitions =
         cluster_settings().filter(|definition| definition.topic == SettingTopic::Backups);
     let settings = definitions.filter_map(|definition| {
@@ -129,12 +129,8 @@ async fn run_test(
     changes: &SettingChanges,
 ) -> Result<(String, Vec<BackupTestResult>), AdminError> {
     let settings = console.member.settings();
-    let update = (!changes.0.is_empty())
-        .then(|| settings.prepare(changes))
-        .transpose()?;
-    let view = update
-        .as_ref()
-        .map_or_else(|| settings.view(), |update| settings.preview(update));
+    let update = settings.prepare(changes).await?;
+    let view = settings.preview(&update).await;
 
     let target = view
         .get(catalog::BACKUP_TARGET)
@@ -148,7 +144,7 @@ async fn run_test(
 
     let test = ConnectionTest {
         console,
-        update: update.map(|update| update.encode()),
+        update: (!update.is_empty()).then(|| update.encode()),
         id: getrandom::u64()
             .map_err(|error| AdminError::new(ErrorCode::Internal, error.to_string()))?,
     };

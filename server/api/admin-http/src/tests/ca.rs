@@ -4,12 +4,14 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use kvorum_admin_api::settings::SettingChanges;
 use kvorum_admin_api::{
     CaResponse, ClusterCaStatus, CreateJoinTokenResponse, ErrorCode, JoinTokenRole,
     RevocationTarget,
 };
 use kvorum_member::{AuthInfo, MemberOptions, planned_identity};
 use kvorum_peer::{PeerListener, PeerOptions, WallClock};
+use kvorum_settings::BACKUP_S3_SECRET_KEY;
 use kvorum_trust::{CaOptions, CertificateLifetimes, CertificateManager, create_ca};
 use serde_json::json;
 
@@ -21,6 +23,16 @@ const ROTATE: &str = "/admin/v1/ca/rotate";
 
 /// Starts a single-member cluster with its own CA.
 pub(super) async fn member_with_ca() -> TestMember {
+    let member = member_creating_ca().await;
+    wait_until("the CA is initialized", async || {
+        member.handle.ca_state().is_initialized()
+    })
+    .await;
+    member
+}
+
+/// Starts a ready member that has yet to create its CA, and to receive the cluster key.
+async fn member_creating_ca() -> TestMember {
     let socket = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("https://{}", socket.local_addr().expect("a bound socket"));
     let options = MemberOptions {
@@ -58,13 +70,10 @@ pub(super) async fn member_with_ca() -> TestMember {
         ..PeerOptions::default()
     };
     let member = TestMember::spawn(options, peers).await;
+    member.handle.ready().await;
     certificates
         .run(member.new_handle())
         .expect("the thread starts");
-    wait_until("the CA is initialized", async || {
-        member.handle.ca_state().is_initialized()
-    })
-    .await;
     member
 }
 
@@ -83,6 +92,18 @@ fn assert_unchanged(member: &TestMember) {
     let ca = member.handle.ca_state();
     assert!(ca.tokens.is_empty() && ca.revoked_users.is_empty() && ca.rotation().is_none());
     assert_eq!(ca.roots.len(), 1);
+}
+
+#[tokio::test]
+async fn secret_setting_waits_for_the_cluster_key() {
+    let member = member_creating_ca().await;
+    let settings = member.handle.settings();
+
+    let changes = SettingChanges::default().set(BACKUP_S3_SECRET_KEY, "dummy");
+    let update = settings.prepare(&changes).await.expect("the key arrives");
+
+    let view = settings.preview(&update).await;
+    assert_eq!(view.get(BACKUP_S3_SECRET_KEY).as_deref(), Some("dummy"));
 }
 
 #[tokio::test]

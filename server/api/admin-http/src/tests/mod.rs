@@ -4,6 +4,7 @@
 
 mod applications;
 mod attacks;
+mod background_work;
 mod bulk_changes;
 mod ca;
 mod change_list;

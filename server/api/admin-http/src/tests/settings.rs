@@ -117,7 +117,8 @@ async fn quota_and_compaction_change_without_restart() {
     let console = TestConsole::with_login(TestMember::start(options).await);
     let mut browser = console.sign_up_ada().await;
     let handle = &console.member.handle;
-    tokio::spawn(kvorum_member::auto_compaction::run(handle.clone()));
+    let compaction = kvorum_member::auto_compaction::ScheduledCompaction::default();
+    tokio::spawn(kvorum_member::duty::run(handle.clone(), compaction));
 
     // Exceeds the quota of both the member and its state machine, unless they follow the setting.
     let changes = json!({"changes": {"quota-backend-bytes": "1MiB"}});

@@ -34,8 +34,6 @@ const ENDED_MAX: usize = 1024;
 /// Maximum length of a text field of an event, in bytes.
 const TEXT_BYTES_MAX: usize = 256;
 
-/// Task record with the number of voters before a forced recovery, in decimal. Empty once the recovery is finished.
-pub const RECOVERY_RECORD: &str = "forced-recovery";
 /// Maximum size of a task record, in bytes.
 pub const RECORD_BYTES_MAX: usize = 64 * 1024;
 

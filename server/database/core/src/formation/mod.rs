@@ -20,6 +20,4 @@ pub use host_state::HostState;
 pub(crate) use join_plan::audit_op;
 pub use join_plan::{ADMISSION_ACTOR, plan_admission};
 pub use readmission::{Disposal, OldMember, ReadmissionCause, SuspectedLoss};
-pub use split_brain::{
-    FORMER_CLUSTER_RECORD, MajorityRejection, is_rival, rejection_by_majority, split_brain_winner,
-};
+pub use split_brain::{MajorityRejection, is_rival, rejection_by_majority, split_brain_winner};

@@ -14,9 +14,6 @@ use kvorum_proto::kvorumpb::MemberHost;
 
 use super::host_state::{HostState, is_same_cluster};
 
-/// Task record with a `FormerCluster`. Only a recovery or a restore writes it.
-pub const FORMER_CLUSTER_RECORD: &str = "former-cluster";
-
 /// The cluster that has served this much longer since a replacement is the one in use, and the other is the one that returns,
 /// as the forgotten host of a test does. Hosts that boot after one power failure are closer together.
 const HEAD_START_MS: u64 = 3_600_000;

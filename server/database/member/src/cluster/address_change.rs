@@ -14,7 +14,8 @@ use kvorum_proto::kvorumpb::{PeerRequest, PeerStatusRequest, peer_request, peer_
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::membership::MembershipError;
-use crate::handle::ClusterHandle;
+use crate::duty::{Duty, Failure, Needs};
+use crate::handle::{ClusterHandle, MemberHandle};
 
 /// How often the member list is compared with this member's address.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,51 +53,66 @@ pub enum RelocateError {
     Rejected(MembershipError),
 }
 
-impl ClusterHandle<'_> {
-    /// Keeps the peer URLs in the member list current, in a task of the current runtime. Call it when the member is ready.
-    ///
-    /// An address is committed by a peer that has reached the member there, because a wrong one could cost the quorum.
-    /// Only a sole voter, which needs no peer, commits its own.
-    pub async fn commit_addresses(self) {
-        let handle = self.handle.clone();
-        let mut is_own_committed = self.commit_own_address().await;
+/// Keeps the peer URLs in the member list current.
+///
+/// An address is committed by a peer that has reached the member there, because a wrong one could cost the quorum.
+/// Only a sole voter, which needs no peer, commits its own.
+#[derive(Debug, Default)]
+pub struct AddressUpdates {
+    is_own_committed: bool,
+}
 
-        tokio::spawn(async move {
-            while !handle.shared.is_stopping() {
-                sleep(CHECK_INTERVAL).await;
-                is_own_committed = is_own_committed || handle.cluster().commit_own_address().await;
+impl Duty for AddressUpdates {
+    const NAME: &'static str = "update the addresses in the member list";
+    const INTERVAL: Duration = CHECK_INTERVAL;
+    const NEEDS: Needs = Needs::Ready;
 
-                for (id, urls) in handle.shared.peers.moved_peers() {
-                    if let Err(error) = handle.cluster().commit_if_reached(id, &urls).await {
-                        tracing::debug!(%error, "failed to update the address of a peer; retrying");
-                    }
-                }
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        let cluster = member.cluster();
+        let mut results = Vec::new();
+        if !self.is_own_committed {
+            let committed = cluster.commit_own_address().await;
+            self.is_own_committed = committed.is_ok();
+            results.push(committed.map_err(Failure::from));
+        }
+
+        for (id, urls) in member.shared.peers.moved_peers() {
+            // If the peer is not there, `member-down` reports that.
+            let probed = cluster.probe(&id.to_string(), id, urls.clone()).await;
+            if probed.is_ok() {
+                let committed = cluster.commit_address(id, &urls).await;
+                results.push(committed.map_err(Failure::from));
             }
-        });
+        }
+        Failure::combine(results, "; ")
     }
+}
 
-    /// Commits this member's peer URLs if it is the only voter. Returns `false` if that must be retried.
-    async fn commit_own_address(self) -> bool {
+impl From<MembershipError> for Failure {
+    fn from(error: MembershipError) -> Self {
+        match error {
+            MembershipError::Rejected(error) => error.into(),
+            MembershipError::Url { .. } => Self::error(error),
+        }
+    }
+}
+
+impl ClusterHandle<'_> {
+    /// Commits this member's peer URLs if it is the only voter.
+    ///
+    /// # Errors
+    /// Fails if the member list does not accept them.
+    pub async fn commit_own_address(self) -> Result<(), MembershipError> {
         let own = self.handle.identity().member_id;
         let peers = &self.handle.shared.peers;
         let members = self.handle.members();
         let mut others = members.iter().filter(|member| member.id != own.0);
         let is_due = others.all(|member| member.is_learner && peers.announces_urls());
         if peers.own_urls().is_empty() || !is_due {
-            return true;
+            return Ok(());
         }
 
-        let result = self.commit_address(own, peers.own_urls()).await;
-        if let Err(error) = &result {
-            tracing::warn!(%error, "failed to update this member's address in the member list; retrying");
-        }
-        result.is_ok()
-    }
-
-    async fn commit_if_reached(self, id: MemberId, urls: &[String]) -> Result<(), RelocateError> {
-        self.probe(&id.to_string(), id, urls.to_vec()).await?;
-        let committed = self.commit_address(id, urls).await;
-        committed.map_err(RelocateError::Rejected)
+        self.commit_address(own, peers.own_urls()).await
     }
 
     /// Connects to members at new hosts and commits their addresses and this member's. Works without an initial quorum.

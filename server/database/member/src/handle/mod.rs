@@ -1,5 +1,6 @@
 //! Request API of a running member, used by all listeners.
 
+mod cluster_key;
 pub(crate) mod liveness;
 mod memory;
 mod metrics;
@@ -22,7 +23,6 @@ use kvorum_telemetry::{LocalChecks, MemberStatus};
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 
-use crate::cluster_key::ClusterKeySource;
 use crate::exit_reason::ExitReason;
 use crate::identity::MemberIdentity;
 use crate::options::MemberOptions;
@@ -202,17 +202,6 @@ impl MemberHandle {
     #[must_use]
     pub fn watch_ca_state(&self) -> watch::Receiver<Arc<CaState>> {
         self.shared.replicated.watch_ca()
-    }
-
-    /// Gives the member access to the cluster key. A member has one source, so later calls have no effect.
-    pub fn set_key_source(&self, source: Arc<dyn ClusterKeySource>) {
-        self.shared.keys.set_source(source);
-    }
-
-    /// Returns the source of the cluster key; `None` without a cluster CA.
-    #[must_use]
-    pub fn key_source(&self) -> Option<Arc<dyn ClusterKeySource>> {
-        self.shared.keys.source().cloned()
     }
 
     /// Records the validity of the certificate that the client listener presents.

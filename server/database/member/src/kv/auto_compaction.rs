@@ -15,9 +15,11 @@ use kvorum_core::mvcc::{MvccStore, Usage};
 pub use kvorum_core::compactor::Retention;
 use kvorum_proto::etcdserverpb::CompactionRequest;
 use kvorum_types::Timestamp;
+use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
+use crate::duty::{self, Duty, Failure, Needs};
 use crate::handle::MemberHandle;
 use crate::state::store::compactions::Shortening;
 
@@ -49,70 +51,117 @@ impl compactor::History for MemberHistory {
     }
 }
 
-/// Runs the automatic compaction until the member stops. Starts over when the policy changes.
-pub async fn run(handle: MemberHandle) {
-    let settings = &handle.shared.settings;
-    let mut changes = settings.subscribe();
-    while !handle.shared.is_stopping() {
-        let policy = settings.compaction();
-        tokio::select! {
-            biased;
-            _ = changes.wait_for(|()| settings.compaction() != policy) => {}
-            () = run_policy(&handle, policy) => {}
-            () = compact_for_disk(&handle, policy), if handle.shared.history_gives_way() => {}
-        }
-    }
+/// Compacts on the [`Compactor`]'s schedule. Starts over when the policy changes.
+#[derive(Default)]
+pub struct ScheduledCompaction {
+    /// `None` before the first step.
+    policy: Option<CompactionPolicy>,
+    /// `None` if the policy never compacts.
+    compactor: Option<Compactor>,
+    has_polled: bool,
 }
 
-/// Carries out the compactions that the store thread requests when the disk is short of space. Never completes.
-async fn compact_for_disk(handle: &MemberHandle, policy: CompactionPolicy) {
-    let mut requests = handle.shared.disk_pressure.compact_to.subscribe();
-    while requests.changed().await.is_ok() {
-        let grown_from = *requests.borrow_and_update();
-        let shortage = DiskShortage {
-            grown_from,
-            compacted: handle.status().compact_revision,
-            put_space_bytes: handle.put_space_bytes(),
-            is_full: handle.shared.disk.is_full(),
-            is_needed: !handle.has_majority_with_space(),
-            is_learner: handle.is_learner(),
+impl Duty for ScheduledCompaction {
+    const NAME: &'static str = "compact the history";
+    const INTERVAL: Duration = Duration::MAX;
+    const NEEDS: Needs = Needs::Nothing;
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        let policy = member.shared.settings.compaction();
+        if self.policy.replace(policy) != Some(policy) {
+            self.compactor = Compactor::new(policy);
+            self.has_polled = false;
+            return Ok(());
+        }
+        let Some(mut compactor) = self.compactor.take() else {
+            return Ok(());
         };
 
-        match shortage.relief(policy) {
-            Some(DiskRelief::CompactAt(revision)) => _ = compact(handle, revision, false).await,
-            Some(DiskRelief::GiveWay) => _ = handle.begin_giving_way(),
-            None => {}
-        }
-    }
-}
-
-async fn run_policy(handle: &MemberHandle, policy: CompactionPolicy) {
-    let Some(mut compactor) = Compactor::new(policy) else {
-        return std::future::pending().await;
-    };
-
-    let mut pause = compactor.poll_interval().min(FIRST_POLL_DELAY_MAX);
-    while !handle.shared.is_stopping() {
-        sleep(std::mem::replace(&mut pause, compactor.poll_interval())).await;
-
-        let situation = situation(handle);
-        let history = MemberHistory(handle.clone());
+        let situation = situation(member);
+        let history = MemberHistory(member.clone());
         let polling = spawn_blocking(move || {
             let due = compactor.poll(&history, &situation);
             (compactor, due)
         });
 
         // It fails only if the member is stopping.
-        let Ok((polled, Ok(due))) = polling.await else {
-            return;
+        let Ok((compactor, Ok(due))) = polling.await else {
+            return Err(Failure::Postponed);
         };
-        compactor = polled;
+        let compactor = self.compactor.insert(compactor);
+        self.has_polled = true;
 
-        if let Some(revision) = due
-            && compact(handle, revision, false).await
-        {
+        if let Some(revision) = due {
+            compact(member, revision, false).await?;
             compactor.record_compaction(situation.uptime);
         }
+        Ok(())
+    }
+
+    fn interval(&self) -> Duration {
+        match &self.compactor {
+            Some(compactor) if self.has_polled => compactor.poll_interval(),
+            Some(compactor) => compactor.poll_interval().min(FIRST_POLL_DELAY_MAX),
+            None => Self::INTERVAL,
+        }
+    }
+
+    async fn woken(&mut self, member: &MemberHandle) {
+        let settings = &member.shared.settings;
+        let mut changes = settings.subscribe();
+        while self.policy == Some(settings.compaction()) {
+            duty::changed(&mut changes).await;
+        }
+    }
+}
+
+/// Carries out the compactions that the store thread requests when the disk is short of space.
+#[derive(Debug)]
+pub struct CompactionForDisk {
+    requests: watch::Receiver<i64>,
+}
+
+impl CompactionForDisk {
+    /// Subscribes to the requests of a member.
+    #[must_use]
+    pub fn new(member: &MemberHandle) -> Self {
+        let requests = member.shared.disk_pressure.compact_to.subscribe();
+        Self { requests }
+    }
+}
+
+impl Duty for CompactionForDisk {
+    const NAME: &'static str = "compact the history for disk space";
+    const INTERVAL: Duration = Duration::MAX;
+    const NEEDS: Needs = Needs::Nothing;
+    const PAUSES_FIRST: bool = true;
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        if !member.shared.history_gives_way() {
+            return Ok(());
+        }
+
+        let grown_from = *self.requests.borrow_and_update();
+        let shortage = DiskShortage {
+            grown_from,
+            compacted: member.status().compact_revision,
+            put_space_bytes: member.put_space_bytes(),
+            is_full: member.shared.disk.is_full(),
+            is_needed: !member.has_majority_with_space(),
+            is_learner: member.is_learner(),
+        };
+
+        // A failure is not retried, because the store thread repeats its request while the shortage lasts.
+        match shortage.relief(member.shared.settings.compaction()) {
+            Some(DiskRelief::CompactAt(revision)) => _ = compact(member, revision, false).await,
+            Some(DiskRelief::GiveWay) => _ = member.begin_giving_way(),
+            None => {}
+        }
+        Ok(())
+    }
+
+    async fn woken(&mut self, _member: &MemberHandle) {
+        duty::changed(&mut self.requests).await;
     }
 }
 
@@ -226,12 +275,12 @@ impl MemberHandle {
                 quota_bytes: settings.quota_bytes(),
             });
         }
-        compact(self, revision, true).await
+        compact(self, revision, true).await.is_ok()
     }
 }
 
-/// Compacts at `revision`. Returns `true` if the history is now compacted to that revision.
-async fn compact(handle: &MemberHandle, revision: i64, physical: bool) -> bool {
+/// Compacts at `revision`, unless the history is already compacted that far.
+async fn compact(handle: &MemberHandle, revision: i64, physical: bool) -> Result<(), Error> {
     let policy = handle.shared.settings.compaction();
     tracing::info!(revision, ?policy, "starting auto compaction");
     let request = CompactionRequest { revision, physical };
@@ -239,11 +288,11 @@ async fn compact(handle: &MemberHandle, revision: i64, physical: bool) -> bool {
         // Another member has compacted first.
         Ok(_) | Err(Error::Compacted) => {
             tracing::info!(revision, "completed auto compaction");
-            true
+            Ok(())
         }
         Err(error) => {
             tracing::warn!(revision, %error, "failed auto compaction; will retry later");
-            false
+            Err(error)
         }
     }
 }

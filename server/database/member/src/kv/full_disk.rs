@@ -13,8 +13,9 @@ use std::time::Duration;
 
 use kvorum_core::Error;
 use kvorum_core::MemberId;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
+use crate::duty::{Duty, Failure, Needs};
 use crate::handle::MemberHandle;
 
 /// Space for puts from which a peer counts toward the majority, in bytes.
@@ -99,38 +100,45 @@ impl MemberHandle {
         }
     }
 
-    /// Withdraws this member while its full disk keeps it behind the others. Completes when the member stops.
-    pub(super) async fn withdraw_while_full(&self) {
-        while !self.shared.is_stopping() {
-            sleep(CHECK_INTERVAL).await;
-
-            let was_withdrawn = self.is_withdrawn();
-            // Once it is behind, it could serve no read either, so it stays away for as long as another member leads.
-            let is_follower = ![0, self.identity().member_id.0].contains(&self.leader());
-            let has_substitute = self.has_majority_with_space() || was_withdrawn && is_follower;
-            let should_withdraw = (was_withdrawn || self.shared.disk.is_full())
-                && has_substitute
-                && !self.keeps_up().await;
-            if should_withdraw == was_withdrawn {
-                continue;
-            }
-
-            let peers = &self.shared.peer_disks;
-            peers.is_withdrawn.store(should_withdraw, Ordering::SeqCst);
-            peers.withdrawal_changed.notify_waiters();
-            if should_withdraw {
-                tracing::warn!(
-                    "the disk is too full to apply writes; leaving applications to the other members"
-                );
-            } else {
-                tracing::info!("serving applications again");
-            }
-        }
-    }
-
     /// Returns `true` if this member applies what the cluster has committed within an election timeout.
     async fn keeps_up(&self) -> bool {
         let (_, limit) = self.election_timeouts();
         timeout(limit, self.read_barrier()).await == Ok(Ok(()))
+    }
+}
+
+/// Leaves the applications to the other members while this member's full disk keeps it behind.
+#[derive(Debug)]
+pub struct FullDiskWithdrawal;
+
+impl Duty for FullDiskWithdrawal {
+    const NAME: &'static str = "withdraw while the disk is full";
+    const INTERVAL: Duration = CHECK_INTERVAL;
+    const NEEDS: Needs = Needs::Nothing;
+    const PAUSES_FIRST: bool = true;
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        let was_withdrawn = member.is_withdrawn();
+        // Once it is behind, it could serve no read either, so it stays away for as long as another member leads.
+        let is_follower = member.leader() != 0 && !member.is_leader();
+        let has_substitute = member.has_majority_with_space() || was_withdrawn && is_follower;
+        let should_withdraw = (was_withdrawn || member.shared.disk.is_full())
+            && has_substitute
+            && !member.keeps_up().await;
+        if should_withdraw == was_withdrawn {
+            return Ok(());
+        }
+
+        let peers = &member.shared.peer_disks;
+        peers.is_withdrawn.store(should_withdraw, Ordering::SeqCst);
+        peers.withdrawal_changed.notify_waiters();
+        if should_withdraw {
+            tracing::warn!(
+                "the disk is too full to apply writes; leaving applications to the other members"
+            );
+        } else {
+            tracing::info!("serving applications again");
+        }
+        Ok(())
     }
 }

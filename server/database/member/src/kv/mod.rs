@@ -4,12 +4,12 @@
 
 mod admission;
 pub mod auto_compaction;
-mod full_disk;
+pub(crate) mod full_disk;
 pub(crate) mod hash;
 mod health_key;
 pub(crate) mod large_range;
 mod lease_report;
-mod peer_resources;
+pub(crate) mod peer_resources;
 pub(crate) mod proposals;
 pub(crate) mod range_stream;
 pub(crate) mod reads;

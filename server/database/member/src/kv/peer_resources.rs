@@ -7,27 +7,28 @@ use std::time::Duration;
 
 use kvorum_core::MemberId;
 use kvorum_proto::kvorumpb::PeerResources;
-use tokio::time::sleep;
 
+use crate::duty::{Duty, Failure, Needs};
 use crate::handle::MemberHandle;
 use crate::state::memory::usage::MemoryUsage;
 
-/// Each round admits a part of the reported space again, so it must be long enough for a report to show the last one's writes.
-const ROUND: Duration = Duration::from_secs(3);
+/// Limits writes to what the other members can store.
+#[derive(Debug)]
+pub struct PeerLimits;
+
+impl Duty for PeerLimits {
+    const NAME: &'static str = "apply the limits of the other members";
+    /// Each step admits a part of the reported space again, so a report must have time to show the last one's writes.
+    const INTERVAL: Duration = Duration::from_secs(3);
+    const NEEDS: Needs = Needs::Nothing;
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        member.apply_peer_resources();
+        Ok(())
+    }
+}
 
 impl MemberHandle {
-    /// Limits writes to what the other members can store, and leaves the applications to them while this member's disk is
-    /// full. Completes when the member stops. Run it once per member.
-    pub async fn follow_peer_resources(&self) {
-        let apply_reports = async {
-            while !self.shared.is_stopping() {
-                self.apply_peer_resources();
-                sleep(ROUND).await;
-            }
-        };
-        tokio::join!(apply_reports, self.withdraw_while_full());
-    }
-
     fn apply_peer_resources(&self) {
         let peers = self.peers();
         let report = |id: MemberId| {

@@ -14,16 +14,14 @@ use kvorum_core::mvcc::MvccStore;
 use kvorum_core::{Error, MemberId};
 use kvorum_storage::DataDir;
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
 
-use crate::handle::{MaintenanceHandle, MemberHandle};
+use crate::duty::{Duty, Failure, Needs};
+use crate::handle::MemberHandle;
 use crate::options::{CompactionPolicy, DEFAULT_QUOTA_BYTES};
+use crate::record::{Record, RecordError};
 
-/// Task record with the [`SmallDisks`] as JSON. It does not exist unless a voter has had a small disk.
-const RECORD: &str = "small-disks";
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Delay after a failed update. The members of a new cluster all try at the same time.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Does not exist unless a voter has had a small disk.
+const RECORD: Record<SmallDisks> = Record::json("small-disks");
 /// Sizes are rounded down to this, because some file systems report a slightly different one each time.
 const SIZE_STEP_BYTES: u64 = 1 << 20;
 
@@ -78,58 +76,63 @@ impl SmallDisks {
     }
 }
 
-impl MaintenanceHandle<'_> {
-    /// Adapts the default quota to the voters' disks, until the member stops. Without this task, it is 2 GiB.
-    pub async fn limit_quota_to_disks(self) {
-        let handle = self.handle;
-        handle.ready().await;
+/// Adapts the default quota to the voters' disks. Without this duty, it is 2 GiB.
+#[derive(Debug, Default)]
+pub struct DiskQuota {
+    /// Largest size of this member's disk since the start.
+    disk_bytes: Option<u64>,
+    has_recorded: bool,
+}
 
-        let mut disk_bytes = None;
-        let mut is_first = true;
-        while !handle.shared.is_stopping() {
-            // On ZFS, the size shrinks when other datasets grow. So only an increase counts before the next start.
-            let measured = DataDir::file_system_bytes(&handle.options().data_dir);
-            disk_bytes = disk_bytes.max(measured.map(|bytes| bytes - bytes % SIZE_STEP_BYTES));
+impl Duty for DiskQuota {
+    const NAME: &'static str = "record the size of the disk";
+    const INTERVAL: Duration = Duration::from_secs(1);
+    const NEEDS: Needs = Needs::Ready;
 
-            match synchronize(handle, disk_bytes.unwrap_or(u64::MAX), is_first).await {
-                Ok(disks) => {
-                    is_first = false;
-                    let settings = &handle.shared.settings;
-                    settings.set_default_quota(disks.quota(), disks.smallest());
-                    sleep(CHECK_INTERVAL).await;
-                }
-                Err(error) => {
-                    tracing::debug!(%error, "failed to record the size of the disk; retrying");
-                    sleep(RETRY_DELAY).await;
-                }
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        // On ZFS, the size shrinks when other datasets grow. So only an increase counts before the next start.
+        let measured = DataDir::file_system_bytes(&member.options().data_dir);
+        let measured = measured.map(|bytes| bytes - bytes % SIZE_STEP_BYTES);
+        self.disk_bytes = self.disk_bytes.max(measured);
+
+        // If the record is unreadable, at least this member's own disk limits its quota.
+        let recorded = RECORD.get(&member.console()).unwrap_or_default();
+        let mut disks = self.with_own_disk(member, recorded.unwrap_or_default());
+        let is_outgrown = !self.has_recorded
+            && !disks.sizes.is_empty()
+            && has_outgrown(member, disks.quota()).await?;
+
+        let edit = |recorded: &mut Option<SmallDisks>| {
+            disks = self.with_own_disk(member, recorded.clone().unwrap_or_default());
+            if is_outgrown {
+                disks.raised_quota = with_headroom(peak_bytes(member));
             }
+            if recorded.is_some() || disks != SmallDisks::default() {
+                *recorded = Some(disks.clone());
+            }
+        };
+        let result = RECORD.update(member, edit).await;
+
+        if matches!(result, Ok(()) | Err(RecordError::Unreadable(_))) {
+            self.has_recorded = true;
+            let settings = &member.shared.settings;
+            settings.set_default_quota(disks.quota(), disks.smallest());
         }
+        Ok(result?)
     }
 }
 
-/// Brings the record up to date with this member's disk, and returns it.
-async fn synchronize(
-    handle: &MemberHandle,
-    disk_bytes: u64,
-    is_first: bool,
-) -> Result<SmallDisks, Box<dyn std::error::Error + Send + Sync>> {
-    let (version, recorded) = read_record(handle);
-    let own = (handle.identity().member_id.0, disk_bytes);
-    let members = handle.members().into_iter();
-    let voters = Vec::from_iter(members.filter(|m| !m.is_learner).map(|voter| voter.id));
+impl DiskQuota {
+    fn with_own_disk(&self, member: &MemberHandle, mut disks: SmallDisks) -> SmallDisks {
+        let disk_bytes = self.disk_bytes.unwrap_or(u64::MAX);
+        let members = member.members().into_iter();
+        let voters = members.filter(|member| !member.is_learner);
+        let voters = Vec::from_iter(voters.map(|voter| voter.id));
 
-    let mut disks = recorded.clone();
-    disks.update(own, &voters, peak_bytes(handle));
-    if is_first && !disks.sizes.is_empty() && has_outgrown(handle, disks.quota()).await? {
-        disks.raised_quota = with_headroom(peak_bytes(handle));
+        let own = (member.identity().member_id.0, disk_bytes);
+        disks.update(own, &voters, peak_bytes(member));
+        disks
     }
-
-    if disks != recorded {
-        let value = serde_json::to_vec(&disks).expect("plain data");
-        let settings = handle.settings();
-        settings.put_record(RECORD, version, value.into()).await?;
-    }
-    Ok(disks)
 }
 
 /// Returns the size that the store reaches with its present keys, in bytes. With a fixed retention, the history is
@@ -140,11 +143,6 @@ fn peak_bytes(handle: &MemberHandle) -> u64 {
         CompactionPolicy::BySize => store_bytes,
         CompactionPolicy::Never | CompactionPolicy::Retain(_) => 2 * store_bytes,
     }
-}
-
-fn read_record(handle: &MemberHandle) -> (u64, SmallDisks) {
-    let (version, value) = handle.settings().record(RECORD).unwrap_or_default();
-    (version, serde_json::from_slice(&value).unwrap_or_default())
 }
 
 /// Returns `true` if the store works although it exceeds `quota_bytes`. It has then grown under another quota, such as

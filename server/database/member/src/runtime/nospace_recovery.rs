@@ -10,67 +10,73 @@ use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::etcdserverpb::{AlarmRequest, AlarmType};
 use kvorum_proto::kvorumpb::AuditEvent;
 
-use crate::handle::MaintenanceHandle;
+use crate::duty::{Duty, Failure, Needs};
+use crate::handle::{MaintenanceHandle, MemberHandle};
 
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of consecutive checks that must find space, so that monitoring sees the alarm and it does not flap.
 const CHECKS: u32 = 5;
 /// Use of the quota below which the store has space, in percent.
 const SPACE_PERCENT: i64 = 95;
 
-impl MaintenanceHandle<'_> {
-    /// Disarms `NOSPACE` alarms until the member stops. If the history gives way, deleting keys is enough to clear an
-    /// alarm.
-    pub async fn recover_from_nospace(self) {
-        let mut checks = 0;
-        let mut was_raised = self.handle.has_raised_nospace();
-        while !self.handle.shared.is_stopping() {
-            tokio::time::sleep(CHECK_INTERVAL).await;
+/// Disarms `NOSPACE` alarms. If the history gives way, deleting keys is enough to clear one.
+#[derive(Debug, Default)]
+pub struct NospaceRecovery {
+    /// Number of consecutive checks that have found space.
+    checks: u32,
+    /// Whether this member's alarm was raised at the last step; `None` before the first.
+    was_raised: Option<bool>,
+}
 
-            // Recorded here, because many writes can raise the same alarm concurrently.
-            let is_raised = self.handle.has_raised_nospace();
-            if is_raised && !was_raised {
-                self.record(AuditOperation::AlarmRaised, "NOSPACE: writes are rejected")
-                    .await;
-            }
-            was_raised = is_raised;
+impl Duty for NospaceRecovery {
+    const NAME: &'static str = "disarm the NOSPACE alarm";
+    const INTERVAL: Duration = Duration::from_secs(1);
+    const NEEDS: Needs = Needs::Nothing;
 
-            let quota = self.handle.shared.settings.quota_bytes();
-            let fits = |store: &MvccStore| can_disarm(store.size().total(), quota);
-            let alarmed = self.alarms_to_disarm();
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        let maintenance = member.maintenance();
 
-            // The history is given up only if that clears the alarm.
-            let irreclaimable_bytes = self.handle.shared.irreclaimable_usage().data_bytes;
-            let has_space = !alarmed.is_empty()
-                && can_disarm(irreclaimable_bytes.cast_signed(), quota)
-                && self.handle.shrink_until(fits).await == Ok(true);
-            checks = if has_space { checks + 1 } else { 0 };
-            if checks < CHECKS {
-                continue;
-            }
+        // Recorded here, because many writes can raise the same alarm concurrently.
+        let is_raised = member.has_raised_nospace();
+        if self.was_raised.replace(is_raised) == Some(false) && is_raised {
+            let detail = "NOSPACE: writes are rejected";
+            maintenance
+                .record(AuditOperation::AlarmRaised, detail)
+                .await;
+        }
 
+        let quota = member.shared.settings.quota_bytes();
+        let fits = |store: &MvccStore| can_disarm(store.size().total(), quota);
+        let alarmed = maintenance.alarms_to_disarm();
+
+        // The history is given up only if that clears the alarm.
+        let irreclaimable_bytes = member.shared.irreclaimable_usage().data_bytes;
+        let has_space = !alarmed.is_empty()
+            && can_disarm(irreclaimable_bytes.cast_signed(), quota)
+            && member.shrink_until(fits).await == Ok(true);
+        self.checks = if has_space { self.checks + 1 } else { 0 };
+
+        if self.checks >= CHECKS {
             for member_id in alarmed {
-                let request = AlarmRequest {
-                    action: AlarmAction::Deactivate as i32,
-                    member_id,
-                    alarm: AlarmType::Nospace as i32,
-                };
-                let member = format!("{member_id:x}");
-                match self.alarm(&AuthInfo::internal(), request).await {
-                    Ok(_) => {
-                        tracing::info!(member, "disarmed NOSPACE alarm");
-                        self.record(
-                            AuditOperation::AlarmCleared,
-                            "NOSPACE: there is enough space again",
-                        )
-                        .await;
-                    }
-                    Err(error) => {
-                        tracing::warn!(member, %error, "failed to disarm NOSPACE alarm; retrying")
-                    }
-                }
+                maintenance.disarm(member_id).await?;
             }
         }
+        Ok(())
+    }
+}
+
+impl MaintenanceHandle<'_> {
+    async fn disarm(self, member_id: u64) -> Result<(), Failure> {
+        let request = AlarmRequest {
+            action: AlarmAction::Deactivate as i32,
+            member_id,
+            alarm: AlarmType::Nospace as i32,
+        };
+        self.alarm(&AuthInfo::internal(), request).await?;
+
+        tracing::info!(member = format!("{member_id:x}"), "disarmed NOSPACE alarm");
+        let detail = "NOSPACE: there is enough space again";
+        self.record(AuditOperation::AlarmCleared, detail).await;
+        Ok(())
     }
 
     async fn record(self, operation: AuditOperation, detail: &str) {

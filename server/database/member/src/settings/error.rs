@@ -1,13 +1,12 @@
-//! Errors of changes to cluster settings and task records.
+//! Errors of changes to cluster settings.
 
 use kvorum_admin_api::ErrorCode;
 use kvorum_core::Error;
-use kvorum_core::console::{ConsoleError, RECORD_BYTES_MAX};
 
 use crate::console::admin_error::AdminError;
 use crate::console::tables::ConsoleRequestError;
 
-/// Error of a change to cluster settings or task records. Never contains a secret.
+/// Error of a change to cluster settings. Never contains a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsError {
     /// There is no such cluster setting.
@@ -30,24 +29,9 @@ pub enum SettingsError {
          credentials"
     )]
     NoClusterKey(&'static str),
-    /// A record does not have the expected version.
-    #[error("the record was changed by another member")]
-    RecordChanged,
-    /// A record exceeds the size limit.
-    #[error("the record is larger than {} KiB", RECORD_BYTES_MAX / 1024)]
-    RecordTooLarge,
     /// The change could not be replicated, or the caller lacks the root role.
     #[error(transparent)]
-    Request(ConsoleRequestError),
-}
-
-impl From<ConsoleRequestError> for SettingsError {
-    fn from(error: ConsoleRequestError) -> Self {
-        match error {
-            ConsoleRequestError::Rejected(ConsoleError::RecordChanged) => Self::RecordChanged,
-            error => Self::Request(error),
-        }
-    }
+    Request(#[from] ConsoleRequestError),
 }
 
 impl From<Error> for SettingsError {
@@ -62,8 +46,7 @@ impl From<SettingsError> for AdminError {
             SettingsError::Unknown(_)
             | SettingsError::Invalid { .. }
             | SettingsError::CheckFailed(_) => ErrorCode::Unprocessable,
-            SettingsError::NoClusterKey(_) | SettingsError::RecordChanged => ErrorCode::Conflict,
-            SettingsError::RecordTooLarge => ErrorCode::TooLarge,
+            SettingsError::NoClusterKey(_) => ErrorCode::Conflict,
             SettingsError::Request(ConsoleRequestError::Cluster(error)) => {
                 return error.into();
             }

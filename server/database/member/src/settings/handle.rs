@@ -1,20 +1,18 @@
-//! API for cluster settings and the records of background tasks.
+//! API for cluster settings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::FutureExt as _;
 use kvorum_admin_api::format;
 use kvorum_admin_api::settings::{
     ClusterSetting, LocalSetting, MemberConfig, SettingChanges, SettingFailure,
 };
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
-use kvorum_core::console::RECORD_BYTES_MAX;
+use kvorum_proto::kvorumpb::SettingsUpdate;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
 use kvorum_proto::kvorumpb::console_op::Op;
-use kvorum_proto::kvorumpb::{RecordPut, SettingsUpdate};
 use kvorum_settings::{
     self as catalog, AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, QUOTA_BACKEND_BYTES,
     SettingDefinition, SettingTopic, cluster_settings,
@@ -44,7 +42,7 @@ pub struct ChangeAuthor {
     pub source: String,
 }
 
-/// API for cluster settings and the records of background tasks. Cheap to clone. Reads are local and need no quorum.
+/// API for cluster settings. Cheap to clone. Reads are local and need no quorum.
 #[derive(Clone, Debug)]
 pub struct SettingsHandle {
     handle: MemberHandle,
@@ -74,13 +72,25 @@ impl SettingsHandle {
         view
     }
 
+    /// Like [`view`](Self::view), for a request that reads secrets. A new member first waits for their key.
+    pub async fn view_with_secrets(&self) -> SettingsView {
+        self.wait_for_key_of(&self.view()).await;
+        self.view()
+    }
+
+    async fn wait_for_key_of(&self, view: &SettingsView) {
+        if self.handle.awaits_cluster_key() && view.unreadable().next().is_some() {
+            self.handle.wait_for_cluster_key().await;
+        }
+    }
+
     /// Returns the local value of a setting, or else the replicated one. Secrets are unsealed.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<String> {
         self.view().get(name)
     }
 
-    /// Returns a receiver that is notified when a setting changes. Records do not notify it.
+    /// Returns a receiver that is notified when a setting changes.
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<()> {
         self.state().subscribe()
@@ -150,8 +160,12 @@ impl SettingsHandle {
     #[must_use]
     pub fn failures(&self) -> Vec<SettingFailure> {
         let mut failures = self.state().failures();
-        for name in self.view().unreadable() {
-            failures.insert(name.clone(), UNREADABLE_SECRET.to_owned());
+
+        // The certificate manager reports a key that does not arrive.
+        if !self.handle.awaits_cluster_key() {
+            for name in self.view().unreadable() {
+                failures.insert(name.clone(), UNREADABLE_SECRET.to_owned());
+            }
         }
 
         let failures = failures.into_iter();
@@ -177,7 +191,13 @@ impl SettingsHandle {
     ///
     /// # Errors
     /// Returns an error if a name or value is invalid, or the cluster cannot store the values.
-    pub fn prepare(&self, changes: &SettingChanges) -> Result<PreparedUpdate, SettingsError> {
+    pub async fn prepare(&self, changes: &SettingChanges) -> Result<PreparedUpdate, SettingsError> {
+        let is_secret = |name: &String| {
+            catalog::cluster_setting(name).is_some_and(|definition| definition.is_secret)
+        };
+        if changes.0.keys().any(is_secret) {
+            self.handle.wait_for_cluster_key().await;
+        }
         let update = PreparedUpdate::new(changes, self.view().cluster_key().as_ref())?;
 
         // Without overrides, because the mode and the retention must also fit together on members that join later.
@@ -210,8 +230,8 @@ impl SettingsHandle {
     }
 
     /// Returns the settings of this member as they would be after an update.
-    #[must_use]
-    pub fn preview(&self, update: &PreparedUpdate) -> SettingsView {
+    pub async fn preview(&self, update: &PreparedUpdate) -> SettingsView {
+        self.wait_for_key_of(&update.preview(self.view())).await;
         update.preview(self.view())
     }
 
@@ -221,7 +241,7 @@ impl SettingsHandle {
     /// Returns an error if this member cannot decrypt a secret of the update, cannot use the new quota, or if a check
     /// from `add_check` rejects the update or exceeds [`CHECK_TIMEOUT`].
     pub async fn check(&self, update: &PreparedUpdate) -> Result<(), SettingsError> {
-        let view = update.preview(self.view());
+        let view = self.preview(update).await;
         let is_updated = |name: &&String| {
             update
                 .0
@@ -300,43 +320,9 @@ impl SettingsHandle {
         by: &ChangeAuthor,
         changes: &SettingChanges,
     ) -> Result<(), SettingsError> {
-        let update = self.prepare(changes)?;
+        let update = self.prepare(changes).await?;
         self.check(&update).await?;
         self.commit(by, update).await
-    }
-
-    /// Returns the version and content of a background task's record. Versions start at 1.
-    #[must_use]
-    pub fn record(&self, name: &str) -> Option<(u64, Bytes)> {
-        let tables = self.handle.console();
-        tables
-            .record(name)
-            .map(|record| (record.version, record.value.clone()))
-    }
-
-    /// Replaces a record if it has `expected_version`, which is 0 for a new record. Returns the new version. Records
-    /// are neither sealed nor audited.
-    ///
-    /// # Errors
-    /// Returns `RecordChanged` if the version differs, and an error if the value exceeds 64 KiB or the cluster is
-    /// unavailable.
-    pub async fn put_record(
-        &self,
-        name: &str,
-        expected_version: u64,
-        value: Bytes,
-    ) -> Result<u64, SettingsError> {
-        if value.len() > RECORD_BYTES_MAX {
-            return Err(SettingsError::RecordTooLarge);
-        }
-
-        let put = RecordPut {
-            name: name.to_owned(),
-            expected_version,
-            value,
-        };
-        self.handle.console_change(Op::Record(put)).await?;
-        Ok(expected_version.saturating_add(1))
     }
 }
 

@@ -161,6 +161,9 @@ impl MaintenanceHandle<'_> {
     pub async fn snapshot(self, caller: &AuthInfo) -> Result<SnapshotStream, SnapshotError> {
         self.handle
             .authorize(caller, &[RequiredPermission::RootRole])?;
+
+        // Without the cluster key in the snapshot, the recovery key would not restore its CA and its secrets.
+        self.handle.wait_for_cluster_key().await;
         self.start_snapshot(Content::History).await
     }
 

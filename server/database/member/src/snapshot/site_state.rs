@@ -14,15 +14,17 @@ use kvorum_proto::kvorumpb::ClusterSetting;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
 use kvorum_settings::CLUSTER_NAME;
 
-use crate::handle::{MaintenanceHandle, MemberHandle};
+use crate::handle::MaintenanceHandle;
+use crate::record::Record;
 use crate::state::MemberState;
 
-/// Task record with the name of the site's folder in the backup target. It outlives recoveries and restores.
-pub const SITE_RECORD: &str = "backup-site";
+const SITE_RECORD_NAME: &str = "backup-site";
+/// Name of the site's folder in the backup target. It outlives recoveries and restores.
+pub const SITE_RECORD: Record<String> = Record::text(SITE_RECORD_NAME);
 /// Task record with the dismissed warnings about failing instances.
 pub const DISMISSALS_RECORD: &str = "dismissals";
 /// The task records that a restore keeps.
-pub const RESTORED_RECORDS: [&str; 2] = [SITE_RECORD, DISMISSALS_RECORD];
+pub const RESTORED_RECORDS: [&str; 2] = [SITE_RECORD_NAME, DISMISSALS_RECORD];
 
 /// Row with the cluster key, encrypted to the recovery key. It is in no state store.
 const ENVELOPE_ROW: &str = "recovery/cluster-key";
@@ -120,25 +122,13 @@ pub(super) fn native_rows(shared: &MemberState, ca: &CaState, console: &ConsoleS
     rows(writes).collect()
 }
 
-fn cluster_key(shared: &MemberState) -> Option<ClusterKey> {
-    shared
-        .keys
-        .source()?
-        .open_cluster_key(&shared.replicated.ca())
-}
-
 /// Returns the row with the cluster key, if there are both a cluster key and a recovery key.
 pub(super) fn envelope_row(shared: &MemberState) -> Option<(String, Bytes)> {
-    let envelope = cluster_key(shared)?.to_envelope(&shared.keys.recovery_recipient()?);
+    let envelope = shared
+        .keys
+        .cluster_key(&shared.replicated.ca())?
+        .to_envelope(&shared.keys.recovery_recipient()?);
     Some((ENVELOPE_ROW.to_owned(), envelope.ok()?.into()))
-}
-
-impl MemberHandle {
-    /// Returns the cluster key, if the cluster has one and this member has received it.
-    #[must_use]
-    pub fn cluster_key(&self) -> Option<ClusterKey> {
-        cluster_key(&self.shared)
-    }
 }
 
 impl MaintenanceHandle<'_> {

@@ -2,10 +2,12 @@
 
 use std::sync::{Arc, OnceLock};
 
+use kvorum_core::ca::CaState;
 use kvorum_host::rw_lock::RwLock;
 use kvorum_peer::ClusterTime;
 use kvorum_pki::Validity;
 use kvorum_pki::age_keys::PublicKey;
+use kvorum_pki::seal::ClusterKey;
 use parking_lot::Mutex;
 
 use crate::cluster_key::ClusterKeySource;
@@ -27,6 +29,10 @@ impl MemberKeys {
 
     pub(crate) fn source(&self) -> Option<&Arc<dyn ClusterKeySource>> {
         self.source.get()
+    }
+
+    pub(crate) fn cluster_key(&self, ca_state: &CaState) -> Option<ClusterKey> {
+        self.source()?.open_cluster_key(ca_state)
     }
 
     pub(crate) fn set_recovery_recipient(&self, recipient: Option<PublicKey>) {

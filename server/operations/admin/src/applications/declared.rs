@@ -1,12 +1,14 @@
 //! Applications of the configuration file. Every member creates what is missing, one idempotent step at a time. Only the
 //! leader changes a permission, so that members whose files differ do not undo each other's work. Nothing is deleted.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::auth::AuthStore;
+use kvorum_member::duty::{self, Backoff, Duty, Failure, LastingCondition, Needs};
 use kvorum_member::{AdminError, AuthInfo, MemberHandle};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::authpb::Permission;
@@ -24,14 +26,12 @@ use crate::context::Admin;
 use crate::process::DeclaredApplication;
 use crate::users;
 
-const INTERVAL: Duration = Duration::from_secs(1);
-/// Time for which an application may be unusable without a warning. A new member waits for the cluster key, and a missing
-/// certificate is written again.
-const GRACE: Duration = Duration::from_secs(15);
-/// Members race for each step, so this many failures in a row are normal.
+/// Members race for each change, so this many failed steps in a row are normal.
 const FAILURES_MIN: u32 = 3;
-/// The interval doubles with each failure up to this exponent, because an attempt may add a certificate to the CA state.
-const BACKOFF_EXPONENT_MAX: u32 = 8;
+/// Longest delay after a failure. It is long because an attempt may add a certificate to the CA state.
+const RETRY_DELAY_MAX: Duration = Duration::from_mins(4);
+/// Time in which the leader applies a changed file, so that a follower reports only a difference that lasts.
+const DIFFERENCE_GRACE: Duration = Duration::from_secs(2);
 
 const NOT_SET_UP: Condition = Condition::new(
     CheckName::ApplicationSetup,
@@ -52,58 +52,106 @@ pub fn check_declared(application: &DeclaredApplication) -> Result<(), AdminErro
     checked.map(drop)
 }
 
-/// Keeps the users, roles and certificate directories of the declared applications in place, while the member runs.
-///
-/// Sets `attempted` once the applications of this host can start, or the first attempt to set them up has failed.
-pub async fn reconcile_declared(admin: Admin, attempted: watch::Sender<bool>) {
-    let member = &admin.member;
-    let mut declared = admin.process.applications.clone();
-    let mut failed_rounds: u32 = 0;
-    let mut differing_rounds = 0;
-    let mut failing_since: Option<Instant> = None;
-    member.ready().await;
+/// Keeps the users, roles and certificate directories of the declared applications in place.
+pub struct DeclaredApplications {
+    declared: watch::Receiver<Vec<DeclaredApplication>>,
+    attempted: watch::Sender<bool>,
+    /// By the name of the application.
+    backoffs: BTreeMap<String, Backoff>,
+    /// Number of consecutive steps in which a change has failed.
+    failed_steps: u32,
+    difference: LastingCondition,
+}
 
-    loop {
-        let applications = declared.borrow_and_update().clone();
+impl DeclaredApplications {
+    /// Creates the duty. It sets `attempted` once the applications of this host can start, or the first attempt to set them up
+    /// has failed.
+    #[must_use]
+    pub fn new(admin: &Admin, attempted: watch::Sender<bool>) -> Self {
+        Self {
+            declared: admin.process.applications.clone(),
+            attempted,
+            backoffs: BTreeMap::new(),
+            failed_steps: 0,
+            difference: LastingCondition::new(DECLARED_DIFFERENTLY, DIFFERENCE_GRACE),
+        }
+    }
+
+    /// Fails with sentences about each application that is not usable on this host.
+    async fn reconcile_all(
+        &mut self,
+        member: &MemberHandle,
+        applications: &[DeclaredApplication],
+    ) -> Result<(), Failure> {
+        let mut results = Vec::new();
+        let mut has_failed = false;
+        for application in applications {
+            let backoff = self.backoffs.entry(application.access.name.clone());
+            let backoff = backoff.or_insert_with(|| Backoff::new(Self::INTERVAL, RETRY_DELAY_MAX));
+
+            let set_up = backoff.attempt(set_up(member, application)).await;
+            if set_up.is_ok() {
+                let problems = directory_problems(member, application).await;
+                results.extend(problems.into_iter().map(Failure::Error).map(Err));
+            }
+            has_failed |= set_up.is_err();
+            results.push(set_up);
+        }
+
+        self.failed_steps = if has_failed { self.failed_steps + 1 } else { 0 };
+        let result = Failure::combine(results, " ");
+        result.map_err(|failure| failure.expected_if(self.may_have_lost_race()))
+    }
+
+    fn may_have_lost_race(&self) -> bool {
+        (1..FAILURES_MIN).contains(&self.failed_steps)
+    }
+}
+
+impl Duty for DeclaredApplications {
+    const NAME: &'static str = "set up the declared applications";
+    const INTERVAL: Duration = Duration::from_secs(1);
+    const NEEDS: Needs = Needs::Ready;
+    const FAILS_AS: Condition = NOT_SET_UP;
+    /// A new member waits for the cluster key, and a missing certificate is written again.
+    const GRACE: Duration = Duration::from_secs(15);
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        let applications = self.declared.borrow_and_update().clone();
         let has_leader = member.leader() != 0;
         let can_change = has_leader && !member.ca_state().is_locking_out();
 
-        // While nothing can be changed, the last result stands.
+        let mut result = Err(Failure::Postponed);
         if can_change || applications.is_empty() {
-            let round = reconcile_all(member, &applications).await;
-            failed_rounds = if round.has_failed {
-                failed_rounds + 1
-            } else {
-                0
-            };
-
-            failing_since =
-                (!round.problems.is_empty()).then(|| failing_since.unwrap_or_else(Instant::now));
-            let is_lasting = failing_since.is_some_and(|since| since.elapsed() >= GRACE);
-            let problems = is_lasting.then(|| round.problems.join(" "));
-            member.local_checks().set(NOT_SET_UP, problems);
-
-            // The leader needs a moment to apply a change, so a follower reports only a difference that lasts.
+            result = self.reconcile_all(member, &applications).await;
             let difference = describe_difference(&member.auth().store(), &applications);
-            differing_rounds = difference.as_ref().map_or(0, |_| differing_rounds + 1);
-            let difference = difference.filter(|_| differing_rounds >= FAILURES_MIN);
-            member.local_checks().set(DECLARED_DIFFERENTLY, difference);
+            self.difference.set(member.local_checks(), difference);
         }
 
         // A lost race does not end the first attempt. A learner's promotion is awaited too, because it rejects writes.
-        let may_have_lost_race = (1..FAILURES_MIN).contains(&failed_rounds);
         let is_serving = has_leader && !awaits_promotion(member);
-        if applications.is_empty() || (is_serving && !may_have_lost_race) {
-            attempted.send_replace(true);
+        if applications.is_empty() || (is_serving && !self.may_have_lost_race()) {
+            self.attempted.send_replace(true);
         }
+        result
+    }
 
-        let exponent = failed_rounds
-            .saturating_sub(FAILURES_MIN)
-            .min(BACKOFF_EXPONENT_MAX);
-        tokio::select! {
-            changed = declared.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(INTERVAL * (1 << exponent)), if !applications.is_empty() => {}
+    fn interval(&self) -> Duration {
+        if self.declared.borrow().is_empty() {
+            Duration::MAX
+        } else {
+            Self::INTERVAL
         }
+    }
+
+    async fn woken(&mut self, _member: &MemberHandle) {
+        duty::changed(&mut self.declared).await;
+        // The reload may have corrected a mistake.
+        self.backoffs.clear();
+    }
+
+    fn describe(_member: &MemberHandle, sentences: &str) -> String {
+        sentences.to_owned()
     }
 }
 
@@ -112,41 +160,39 @@ fn awaits_promotion(member: &MemberHandle) -> bool {
     pending.contains(&member.identity().member_id)
 }
 
-/// Result of one attempt to set up all applications.
-#[derive(Default)]
-struct Round {
-    /// Sentences about each application that is not usable on this host.
-    problems: Vec<String>,
-    /// True if a change has failed.
-    has_failed: bool,
+async fn set_up(member: &MemberHandle, application: &DeclaredApplication) -> Result<(), Failure> {
+    reconcile(member, application).await.map_err(|error| {
+        let advice = if error.code == ErrorCode::Unavailable {
+            "kvorum retries automatically; if this lasts, check the other warnings and the log"
+        } else {
+            "Correct this, and reload the service"
+        };
+
+        let (name, source) = (&application.access.name, &application.source);
+        Failure::Error(format!(
+            "Failed to set up {name} ({source}): {error}. {advice}."
+        ))
+    })
 }
 
-async fn reconcile_all(member: &MemberHandle, applications: &[DeclaredApplication]) -> Round {
-    let mut round = Round::default();
-    for application in applications {
-        let (name, source) = (&application.access.name, &application.source);
-        if let Err(error) = reconcile(member, application).await {
-            round.has_failed = true;
-            let advice = if error.code == ErrorCode::Unavailable {
-                "kvorum retries automatically; if this lasts, check the other warnings and the log"
-            } else {
-                "Correct this, and reload the service"
-            };
-            round.problems.push(format!(
-                "Failed to set up {name} ({source}): {error}. {advice}."
+/// Returns a sentence for each reason why the application cannot use its certificate directory.
+async fn directory_problems(
+    member: &MemberHandle,
+    application: &DeclaredApplication,
+) -> Vec<String> {
+    let mut problems = Vec::new();
+    if let Some(dir) = &application.certificate_dir
+        && member.is_self_arbiter() == Some(false)
+    {
+        let name = &application.access.name;
+        if let Err(error) = member.ca().check_managed(dir, name).await {
+            problems.push(format!(
+                "The application {name} cannot connect, because {error}."
             ));
-        } else if let Some(dir) = &application.certificate_dir
-            && member.is_self_arbiter() == Some(false)
-        {
-            if let Err(error) = member.ca().check_managed(dir, name).await {
-                round.problems.push(format!(
-                    "The application {name} cannot connect, because {error}."
-                ));
-            }
-            round.problems.extend(set_group(application, dir).await);
         }
+        problems.extend(set_group(application, dir).await);
     }
-    round
+    problems
 }
 
 /// Lets the application's group read the key in `dir`. Returns the problem if that fails.

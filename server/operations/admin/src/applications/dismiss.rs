@@ -6,11 +6,11 @@ use std::time::Duration;
 use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::instances::{AttemptKind, DismissInstanceRequest, Instance};
 use kvorum_core::ca::CaState;
+use kvorum_member::duty::{Duty, Failure, Needs};
 use kvorum_member::settings::ChangeAuthor;
 use kvorum_member::{AdminError, AuthInfo, MemberHandle};
 use kvorum_pki::Serial;
 use kvorum_proto::AuditOperation;
-use tokio::time::sleep;
 
 use super::dismissals::Dismissal;
 use super::instances;
@@ -19,10 +19,8 @@ use crate::context::Admin;
 
 /// Number of dismissals that are kept. The oldest gives way, so that the record stays within its size.
 const DISMISSALS_MAX: usize = 100;
-/// Interval between searches for dismissals whose instance works again.
-const INTERVAL: Duration = Duration::from_secs(1);
-/// Further pause after a search that has queried all members in vain.
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// Pause after a search that has queried all members.
+const PAUSE_AFTER_QUERIES: Duration = Duration::from_secs(5);
 
 /// Dismisses or restores the warning about the failing instances that the request selects.
 pub async fn dismiss(
@@ -89,51 +87,69 @@ fn own_author(member: &MemberHandle) -> ChangeAuthor {
     }
 }
 
-/// Deletes each dismissal whose instance this member has seen work again. Never completes.
+/// Deletes each dismissal whose instance this member has seen work again.
 ///
 /// A member forgets successes when it restarts, so a dismissal that stayed would then hide the next failure.
-pub(crate) async fn expire_dismissals(admin: &Admin) {
-    let member = &admin.member;
-    loop {
-        sleep(INTERVAL).await;
-        if Dismissal::all(member).is_empty() {
-            continue;
-        }
+pub struct DismissalExpiry {
+    admin: Admin,
+    has_queried: bool,
+}
 
-        if member.is_leader()
-            && let Err(error) = Dismissal::convert(member, &own_author(member)).await
-        {
-            tracing::debug!(%error, "failed to convert the dismissals, retrying");
+impl DismissalExpiry {
+    /// Creates the duty.
+    #[must_use]
+    pub const fn new(admin: Admin) -> Self {
+        Self {
+            admin,
+            has_queried: false,
+        }
+    }
+}
+
+impl Duty for DismissalExpiry {
+    const NAME: &'static str = "delete the dismissals of instances that work again";
+    const INTERVAL: Duration = Duration::from_secs(1);
+    const NEEDS: Needs = Needs::Ready;
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        self.has_queried = false;
+        if Dismissal::read(member).map_err(Failure::error)?.is_empty() {
+            return Ok(());
+        }
+        if member.is_leader() {
+            Dismissal::convert(member, &own_author(member)).await?;
         }
 
         // A dismissal can stay for years, so the others are queried only after a success on this member.
         let own = [member.telemetry().instances().report()];
         if instances::spent_dismissals(member, &own).is_empty() {
-            continue;
+            return Ok(());
         }
 
-        let deleted = delete_spent(admin).await;
-        if let Err(error) = &deleted {
-            tracing::debug!(%error, "failed to delete a dismissal, retrying");
-        }
-        if !matches!(deleted, Ok(true)) {
-            sleep(RETRY_PAUSE).await;
+        self.has_queried = true;
+        Ok(delete_spent(&self.admin).await?)
+    }
+
+    fn interval(&self) -> Duration {
+        if self.has_queried {
+            PAUSE_AFTER_QUERIES
+        } else {
+            Self::INTERVAL
         }
     }
 }
 
-/// Deletes the dismissals whose failure has ended on all members. Returns `false` if there are none.
-async fn delete_spent(admin: &Admin) -> Result<bool, AdminError> {
+/// Deletes the dismissals whose failure has ended on all members.
+async fn delete_spent(admin: &Admin) -> Result<(), AdminError> {
     let member = &admin.member;
     let (reports, _) = instances::query_reports(admin).await;
     let spent = instances::spent_dismissals(member, &reports);
     if spent.is_empty() {
-        return Ok(false);
+        return Ok(());
     }
 
     let delete = |all: &mut Vec<Dismissal>| all.retain(|dismissal| !spent.contains(dismissal));
-    Dismissal::change(member, &own_author(member), delete).await?;
-    Ok(true)
+    Dismissal::change(member, &own_author(member), delete).await
 }
 
 /// Returns the failing instances that match the request, each with what is rejected and the series of its certificate.

@@ -8,11 +8,13 @@ use std::fmt;
 use kvorum_admin_api::instances::AttemptKind;
 use kvorum_admin_api::settings::SettingChanges;
 use kvorum_core::feature_level::FeatureLevel;
-use kvorum_member::settings::{ChangeAuthor, SettingsError};
-use kvorum_member::{AdminError, DISMISSALS_RECORD, MemberHandle};
+use kvorum_member::settings::ChangeAuthor;
+use kvorum_member::{AdminError, DISMISSALS_RECORD, MemberHandle, Record, Unreadable};
 use kvorum_settings::DISMISSED_ADVICE;
 use serde::{Deserialize, Serialize};
 
+/// Does not exist until the setting is converted.
+const RECORD: Record<Vec<Dismissal>> = Record::json(DISMISSALS_RECORD);
 /// First word of an entry of the setting.
 const TAG: &str = "instance";
 /// Stands in an entry for any address, and for no certificate.
@@ -33,16 +35,14 @@ pub(super) struct Dismissal {
 }
 
 impl Dismissal {
+    /// Returns none if the record is unreadable, so that no warning is hidden.
     pub(super) fn all(member: &MemberHandle) -> Vec<Self> {
-        Self::with_version(member).1
+        Self::read(member).unwrap_or_default()
     }
 
-    /// Returns the version of the record, which is 0 until the setting is converted, and the dismissals.
-    fn with_version(member: &MemberHandle) -> (u64, Vec<Self>) {
-        match member.settings().record(DISMISSALS_RECORD) {
-            Some((version, json)) => (version, serde_json::from_slice(&json).unwrap_or_default()),
-            None => (0, Self::in_setting(member)),
-        }
+    pub(super) fn read(member: &MemberHandle) -> Result<Vec<Self>, Unreadable> {
+        let recorded = RECORD.get(&member.console())?;
+        Ok(recorded.unwrap_or_else(|| Self::in_setting(member)))
     }
 
     /// Edits the dismissals. If another member has changed them meanwhile, edits those.
@@ -51,24 +51,17 @@ impl Dismissal {
         author: &ChangeAuthor,
         edit: impl Fn(&mut Vec<Self>),
     ) -> Result<(), AdminError> {
-        loop {
-            member.read_barrier().await?;
-            let (version, mut dismissals) = Self::with_version(member);
+        member.read_barrier().await?;
+        if !has_record_format(member) {
+            let mut dismissals = Self::in_setting(member);
             edit(&mut dismissals);
-            if !has_record_format(member) {
-                return Self::write_setting(member, author, &dismissals).await;
-            }
-
-            let json = serde_json::to_vec(&dismissals).unwrap_or_default();
-            match member
-                .settings()
-                .put_record(DISMISSALS_RECORD, version, json.into())
-                .await
-            {
-                Err(SettingsError::RecordChanged) => {}
-                result => return Ok(result.map(drop)?),
-            }
+            return Self::write_setting(member, author, &dismissals).await;
         }
+
+        let edit = |recorded: &mut Option<Vec<Self>>| {
+            edit(recorded.get_or_insert_with(|| Self::in_setting(member)));
+        };
+        Ok(RECORD.update(member, edit).await?)
     }
 
     /// Moves the dismissals from the setting into the record, if the feature level allows that.

@@ -15,9 +15,8 @@ mod operations;
 mod passwords;
 mod snippets;
 
-pub use declared::{check_declared, reconcile_declared};
-pub use dismiss::dismiss;
-pub(crate) use dismiss::expire_dismissals;
+pub use declared::{DeclaredApplications, check_declared};
+pub use dismiss::{DismissalExpiry, dismiss};
 pub use list::list;
 pub use operations::{create, delete, grant, reissue, setup_progress, update_access};
 pub use passwords::check_auth_disable;

@@ -42,7 +42,7 @@ pub(super) fn token_role(api_role: JoinTokenRole) -> TokenRole {
 /// Returns the CA status, or `None` if the cluster has no CA. Without a quorum, it is the last known one.
 pub async fn status(admin: &Admin) -> Option<ClusterCaStatus> {
     let handle = &admin.member;
-    handle.ca().wait_created().await;
+    handle.wait_for_cluster_key().await;
     let is_stale = !admin.catch_up().await;
 
     let ca_state = handle.ca_state();

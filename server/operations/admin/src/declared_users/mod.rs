@@ -4,12 +4,13 @@
 mod warnings;
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kvorum_admin_api::applications::KeyScope;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::feature_level::FeatureLevel;
-use kvorum_member::AdminError;
+use kvorum_member::duty::{self, Duty, Failure, LastingCondition, Needs};
+use kvorum_member::{AdminError, MemberHandle};
 use kvorum_pki::PublicKeyDigest;
 use kvorum_proto::kvorumpb::{DeclaredAccess, DeclaredRole, UserSection};
 use kvorum_telemetry::Condition;
@@ -18,10 +19,6 @@ use kvorum_trust::SectionReporter;
 use crate::applications::accounts::{check_name, permissions};
 use crate::context::Admin;
 use crate::process::DeclaredUser;
-
-const INTERVAL: Duration = Duration::from_secs(1);
-/// Time for which a problem may last without a warning, because the hosts reload one after the other.
-const GRACE: Duration = Duration::from_secs(5);
 
 const NOT_SET_UP: Condition = Condition::new(
     CheckName::ApplicationSetup,
@@ -79,56 +76,56 @@ pub fn section(
     })
 }
 
-/// A condition that is reported once it has lasted.
-struct Warning {
-    condition: Condition,
-    since: Option<Instant>,
+/// Reports this member's sections, and warns of those that are not in effect.
+pub struct DeclaredUsers {
+    admin: Admin,
+    reporter: SectionReporter,
+    difference: LastingCondition,
 }
 
-impl Warning {
-    const fn new(condition: Condition) -> Self {
+impl DeclaredUsers {
+    /// Creates the duty.
+    #[must_use]
+    pub fn new(admin: Admin) -> Self {
         Self {
-            condition,
-            since: None,
+            admin,
+            reporter: SectionReporter::default(),
+            difference: LastingCondition::new(DECLARED_DIFFERENTLY, Self::GRACE),
         }
-    }
-
-    fn set(&mut self, admin: &Admin, detail: Option<String>) {
-        let since = self.since.unwrap_or_else(Instant::now);
-        self.since = detail.is_some().then_some(since);
-
-        let lasting = detail.filter(|_| since.elapsed() >= GRACE);
-        admin.member.local_checks().set(self.condition, lasting);
     }
 }
 
-/// Reports this member's sections, and warns of those that are not in effect, while the member runs.
-pub async fn run(admin: Admin) {
-    let member = &admin.member;
-    let mut declared = admin.process.users.clone();
-    let mut reporter = SectionReporter::default();
-    let mut not_set_up = Warning::new(NOT_SET_UP);
-    let mut differing = Warning::new(DECLARED_DIFFERENTLY);
-    member.ready().await;
+impl Duty for DeclaredUsers {
+    const NAME: &'static str = "set up the declared users";
+    const INTERVAL: Duration = Duration::from_secs(1);
+    const NEEDS: Needs = Needs::Ready;
+    const FAILS_AS: Condition = NOT_SET_UP;
+    /// The hosts reload one after the other.
+    const GRACE: Duration = Duration::from_secs(5);
 
-    loop {
-        let users = declared.borrow_and_update().clone();
-
-        // While nothing can be changed, the last result stands.
-        if member.leader() != 0 && !member.ca_state().is_locking_out() {
-            let problem = report(&admin, &mut reporter, &users).await.err();
-            let (ca, auth) = (member.ca_state(), member.auth().store());
-
-            let difference = warnings::describe_differences(&users, &ca, &member.members());
-            differing.set(&admin, difference.filter(|_| problem.is_none()));
-            let problem = problem.or_else(|| warnings::describe_denials(&users, &ca, &auth));
-            not_set_up.set(&admin, problem);
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        let users = self.admin.process.users.borrow_and_update().clone();
+        if member.leader() == 0 || member.ca_state().is_locking_out() {
+            return Err(Failure::Postponed);
         }
 
-        tokio::select! {
-            changed = declared.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(INTERVAL) => {}
-        }
+        let problem = report(&self.admin, &mut self.reporter, &users).await.err();
+        let (ca, auth) = (member.ca_state(), member.auth().store());
+
+        let difference = warnings::describe_differences(&users, &ca, &member.members());
+        let difference = difference.filter(|_| problem.is_none());
+        self.difference.set(member.local_checks(), difference);
+
+        let problem = problem.or_else(|| warnings::describe_denials(&users, &ca, &auth));
+        problem.map_or(Ok(()), |problem| Err(Failure::Transient(problem)))
+    }
+
+    async fn woken(&mut self, _member: &MemberHandle) {
+        duty::changed(&mut self.admin.process.users).await;
+    }
+
+    fn describe(_member: &MemberHandle, sentences: &str) -> String {
+        sentences.to_owned()
     }
 }
 

@@ -7,9 +7,9 @@ use kvorum_admin_api::format;
 use kvorum_admin_api::health::CheckSeverity::{Advice, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck};
 use kvorum_admin_api::instances::{AttemptKind, Instance};
+use kvorum_member::duty::{Duty, Failure, Needs};
 use kvorum_member::{MemberHandle, ShareUse};
 use tokio::sync::watch;
-use tokio::time::sleep;
 
 use super::tracker::link;
 use crate::applications::accounts::check_name;
@@ -17,8 +17,6 @@ use crate::applications::instances;
 use crate::applications::list::NEAR_LIMIT_PERCENT;
 use crate::context::Admin;
 
-/// Interval between searches for failing instances, and the shortest one between measurements.
-const INTERVAL: Duration = Duration::from_secs(3);
 /// Pause between measurements, in multiples of the duration of the last one, and its upper bound.
 const PAUSE_FACTOR: u32 = 50;
 const PAUSE_MAX: Duration = Duration::from_mins(1);
@@ -29,14 +27,28 @@ const ADDRESSES_MAX: usize = 3;
 /// Time after the end of a warning about an application's connections in which a further one is only advice.
 const QUIET_PERIOD: Duration = Duration::from_hours(24);
 
-/// Keeps the sizes of the applications current while the store is more than half full. Never completes.
-pub(super) async fn measure(member: &MemberHandle) {
-    loop {
+/// Keeps the sizes of the applications current while the store is more than half full.
+#[derive(Default)]
+pub(super) struct SizeMeasurement {
+    last_duration: Duration,
+}
+
+impl Duty for SizeMeasurement {
+    const NAME: &'static str = "measure the applications";
+    const INTERVAL: Duration = Duration::from_secs(3);
+    const NEEDS: Needs = Needs::Nothing;
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
         let start = Instant::now();
         if member.needs_key_measurement() {
             member.measure_keys(PAUSE_MAX).await;
         }
-        sleep((start.elapsed() * PAUSE_FACTOR).clamp(INTERVAL, PAUSE_MAX)).await;
+        self.last_duration = start.elapsed();
+        Ok(())
+    }
+
+    fn interval(&self) -> Duration {
+        (self.last_duration * PAUSE_FACTOR).clamp(Self::INTERVAL, PAUSE_MAX)
     }
 }
 
@@ -96,14 +108,33 @@ fn share_warning(user: &str, share: ShareUse, what: &str, remedy: &str) -> Healt
         .with_remedy(link("View applications", "/applications"))
 }
 
-/// Publishes the checks of the applications that have a failing instance. Never completes.
+/// Publishes the checks of the applications that have a failing instance.
 ///
 /// The members are queried only while the report of one of them says that it has recently rejected an instance.
-pub(super) async fn watch_rejections(admin: &Admin, checks: watch::Sender<Vec<HealthCheck>>) {
-    let mut episodes = Episodes::default();
-    loop {
-        sleep(INTERVAL).await;
+pub(super) struct RejectionSearch {
+    admin: Admin,
+    checks: watch::Sender<Vec<HealthCheck>>,
+    episodes: Episodes,
+}
 
+impl RejectionSearch {
+    pub(super) fn new(admin: Admin, checks: watch::Sender<Vec<HealthCheck>>) -> Self {
+        Self {
+            admin,
+            checks,
+            episodes: Episodes::default(),
+        }
+    }
+}
+
+impl Duty for RejectionSearch {
+    const NAME: &'static str = "search for failing instances";
+    const INTERVAL: Duration = Duration::from_secs(3);
+    const NEEDS: Needs = Needs::Nothing;
+    const PAUSES_FIRST: bool = true;
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        let admin = &self.admin;
         let (mut connections, mut requests) = (Vec::new(), Vec::new());
         if admin
             .process
@@ -113,16 +144,16 @@ pub(super) async fn watch_rejections(admin: &Admin, checks: watch::Sender<Vec<He
         {
             let mut cluster = instances::collect(admin).await;
             // A certificate without a user is no application.
-            let users = admin.member.auth().store();
+            let users = member.auth().store();
             let instances = &mut cluster.instances;
             instances.retain(|instance| users.user(&instance.user).is_some());
             (connections, requests) = rejections(instances);
 
             // The instance may succeed on a member that runs but does not respond. So no warning begins.
-            let peers = admin.member.peers();
+            let peers = member.peers();
             let down = peers.iter().filter(|peer| !peer.is_connected).count();
             if cluster.unreachable_members.len() > down {
-                let current = checks.borrow();
+                let current = self.checks.borrow();
                 let has_begun = |check: &HealthCheck| {
                     current.iter().any(|known| known.subject == check.subject)
                 };
@@ -131,8 +162,10 @@ pub(super) async fn watch_rejections(admin: &Admin, checks: watch::Sender<Vec<He
             }
         }
 
-        episodes.limit_repetition(&mut connections, Instant::now());
-        checks.send_replace([connections, requests].concat());
+        self.episodes
+            .limit_repetition(&mut connections, Instant::now());
+        self.checks.send_replace([connections, requests].concat());
+        Ok(())
     }
 }
 

@@ -6,33 +6,35 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kvorum_core::formation::DeclaredHost;
 use kvorum_member::MemberHandle;
+use kvorum_member::duty::{Duty, Failure, Needs};
 use kvorum_trust::MemberCa as _;
 use tokio::sync::watch;
 
 use crate::process::member_health::{ListedHost, TransferReport};
 
-const QUERY_INTERVAL: Duration = Duration::from_secs(5);
-
 /// Why each listed host that is not a member is absent, by its name.
 pub(super) type Absences = BTreeMap<String, String>;
 
-/// Queries the listed hosts that are not members. Never completes, and sends nothing while all are members.
-pub(super) async fn explain_absences(handle: &MemberHandle, absences: watch::Sender<Absences>) {
-    // Before that, the member list may be empty or outdated.
-    handle.ready().await;
+/// Queries the listed hosts that are not members. Sends nothing while all are members.
+pub(super) struct AbsenceQueries(pub(super) watch::Sender<Absences>);
 
-    loop {
-        let members = handle.members();
-        let mut absent = declared_hosts(handle);
+impl Duty for AbsenceQueries {
+    const NAME: &'static str = "query the absent hosts";
+    const INTERVAL: Duration = Duration::from_secs(5);
+    const NEEDS: Needs = Needs::Ready;
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        let members = member.members();
+        let mut absent = declared_hosts(member);
         absent.retain(|host| members.iter().all(|member| member.name != host.name));
 
         let queries = absent.into_iter().map(|host| async move {
-            let absence = handle.ca().explain_absence(&host).await;
+            let absence = member.ca().explain_absence(&host).await;
             (host.name, absence)
         });
         let explained = join_all(queries).await;
-        absences.send_replace(explained.into_iter().collect());
-        tokio::time::sleep(QUERY_INTERVAL).await;
+        self.0.send_replace(explained.into_iter().collect());
+        Ok(())
     }
 }
 

@@ -1,11 +1,14 @@
 //! The warning that lasts from a forced recovery until the cluster has its former size, or until it is dismissed.
 
+use std::time::Duration;
+
 use kvorum_admin_api::health::CheckSeverity::Warning;
 use kvorum_admin_api::health::{CheckName, HealthCheck};
-use kvorum_core::console::RECOVERY_RECORD;
+use kvorum_backup::RECOVERY_RECORD;
+use kvorum_member::duty::{Duty, Failure, Needs};
 use kvorum_member::{AdminError, MemberHandle};
 use kvorum_proto::AuditOperation;
-use kvorum_proto::kvorumpb::{AuditEvent, RecordPut, console_op::Op};
+use kvorum_proto::kvorumpb::AuditEvent;
 
 use super::tracker::link;
 use crate::audit::Actor;
@@ -19,15 +22,14 @@ struct Progress {
 
 fn progress(handle: &MemberHandle) -> Option<Progress> {
     let console = handle.console();
-    let record = console.record(RECOVERY_RECORD)?;
     Some(Progress {
-        former_voters: std::str::from_utf8(&record.value).ok()?.parse().ok()?,
+        former_voters: RECOVERY_RECORD.get(&console).ok()??,
         voters: handle
             .members()
             .iter()
             .filter(|member| !member.is_learner)
             .count(),
-        record_version: record.version,
+        record_version: RECOVERY_RECORD.version(&console),
     })
 }
 
@@ -53,15 +55,19 @@ pub(crate) fn check(handle: &MemberHandle) -> Option<HealthCheck> {
 }
 
 /// Finishes a recovery once the size is back, so that a later removal of a member does not revive the warning.
-pub(crate) async fn finish_if_complete(handle: &MemberHandle) {
-    let is_complete =
-        progress(handle).is_some_and(|progress| progress.voters >= progress.former_voters);
-    let is_leader = handle.status().leader == handle.identity().member_id.0;
-    if is_complete
-        && is_leader
-        && let Err(error) = finish(handle, None).await
-    {
-        tracing::debug!(%error, "failed to finish the recovery; retrying");
+#[derive(Debug)]
+pub struct RecoveryCompletion;
+
+impl Duty for RecoveryCompletion {
+    const NAME: &'static str = "finish the forced recovery";
+    const INTERVAL: Duration = Duration::from_secs(3);
+    const NEEDS: Needs = Needs::Leader;
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        if progress(member).is_some_and(|progress| progress.voters >= progress.former_voters) {
+            finish(member, None).await?;
+        }
+        Ok(())
     }
 }
 
@@ -76,11 +82,9 @@ pub async fn finish(handle: &MemberHandle, by: Option<&Actor>) -> Result<(), Adm
         return Ok(());
     };
 
-    let record = RecordPut {
-        name: RECOVERY_RECORD.to_owned(),
-        expected_version: record_version,
-        ..RecordPut::default()
-    };
+    let finished = RECOVERY_RECORD.replace(handle, record_version, None).await;
+    finished.map_err(|error| AdminError::unavailable(error.to_string()))?;
+
     let event = AuditEvent {
         actor: by.map(|actor| actor.name.clone()).unwrap_or_default(),
         from: by.map(|actor| actor.source.clone()).unwrap_or_default(),
@@ -89,10 +93,6 @@ pub async fn finish(handle: &MemberHandle, by: Option<&Actor>) -> Result<(), Adm
         detail: format!("with {voters} of {former_voters} voters"),
         ..AuditEvent::default()
     };
-
-    for op in [Op::Record(record), Op::Audit(event)] {
-        let changed = handle.console_change(op).await;
-        changed.map_err(|error| AdminError::unavailable(error.to_string()))?;
-    }
-    Ok(())
+    let audited = handle.audit(event).await;
+    audited.map_err(|error| AdminError::unavailable(error.to_string()))
 }

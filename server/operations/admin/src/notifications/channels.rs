@@ -24,8 +24,8 @@ const NO_CLUSTER_KEY: &str = "Slack and ntfy URLs, URL queries, tokens and passw
     with kvorum's own CA can store; use a webhook without a token or query, or email without a login";
 
 /// Returns the channels and the history. Needs no quorum.
-pub fn list(admin: &Admin) -> Result<NotificationsResponse, AdminError> {
-    let channels = context::channels(&admin.member.settings().view())?;
+pub async fn list(admin: &Admin) -> Result<NotificationsResponse, AdminError> {
+    let channels = load(admin).await?;
     let mut history = history(admin);
     let channels = channel_statuses(&channels, &history);
     for notification in &mut history {
@@ -44,6 +44,10 @@ pub fn list(admin: &Admin) -> Result<NotificationsResponse, AdminError> {
         declared_in,
         history,
     })
+}
+
+async fn load(admin: &Admin) -> Result<Channels, AdminError> {
+    context::channels(&admin.member.settings().view_with_secrets().await)
 }
 
 /// Returns a failing check for each channel that notifications do not reach.
@@ -101,7 +105,7 @@ async fn change(
     admin.member.read_barrier().await?;
 
     let settings = admin.member.settings();
-    let old = context::channels(&settings.view())?;
+    let old = load(admin).await?;
     let mut new = old.clone();
     edit(&mut new).map_err(context::explain)?;
     if new == old {
@@ -127,7 +131,7 @@ async fn change(
 /// Sends a test to a saved channel, and adds it to the history.
 pub async fn test(admin: Admin, actor: Actor, name: String) -> Result<(), AdminError> {
     run_to_completion(async move {
-        let channels = context::channels(&admin.member.settings().view())?;
+        let channels = load(&admin).await?;
         let (notification, result) = send_test(&admin, &actor, &channels, &name).await?;
         admin
             .process
@@ -147,7 +151,7 @@ pub async fn test_draft(
 ) -> Result<(), AdminError> {
     run_to_completion(async move {
         let name = request.name.clone();
-        let mut channels = context::channels(&admin.member.settings().view())?;
+        let mut channels = load(&admin).await?;
         channels.save(request, true).map_err(context::explain)?;
         send_test(&admin, &actor, &channels, &name).await?.1
     })

@@ -1,44 +1,66 @@
-//! Background task that sends the cluster's health to a dead man's switch.
+//! Sends the cluster's health to a dead man's switch.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use kvorum_admin_api::health::{CheckName, HealthSummary, is_passing, summarize};
+use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthSummary, is_passing, summarize};
+use kvorum_member::MemberHandle;
+use kvorum_member::duty::{self, Duty, Failure, Needs};
 use kvorum_notify::Heartbeat;
-use tokio::time::MissedTickBehavior;
-use tracing::{info, warn};
+use kvorum_telemetry::Condition;
 
 use crate::context::Admin;
 
-const QUORUM_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Sends heartbeats. Members do not coordinate, because duplicates are harmless.
+pub struct HealthPings {
+    admin: Admin,
+    heartbeat: Heartbeat,
+    /// Start of the last step that had a quorum. The interval counts from there.
+    last_start: Option<Instant>,
+}
 
-/// Sends heartbeats until the runtime stops. Members do not coordinate, because duplicates are harmless.
-pub async fn send_heartbeats(admin: Admin, heartbeat: Heartbeat) {
-    let mut ticks = tokio::time::interval(heartbeat.interval);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut last_error = None;
+impl HealthPings {
+    /// Creates the duty.
+    #[must_use]
+    pub const fn new(admin: Admin, heartbeat: Heartbeat) -> Self {
+        Self {
+            admin,
+            heartbeat,
+            last_start: None,
+        }
+    }
+}
 
-    loop {
-        ticks.tick().await;
+impl Duty for HealthPings {
+    const NAME: &'static str = "send health pings";
+    const INTERVAL: Duration = Duration::MAX;
+    const NEEDS: Needs = Needs::Nothing;
+    /// The receiver raises the alert. With a warning, the first ping that arrives again would report a failure.
+    const FAILS_AS: Condition = duty::failing(CheckSeverity::Advice);
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        let start = Instant::now();
+        self.last_start = None;
 
         // A member that is cut off would contradict the majority. If there is none, the silence raises the alert.
-        let Some(health) = health_with_quorum(&admin).await else {
-            ticks.reset_after(QUORUM_RETRY_INTERVAL);
-            continue;
-        };
+        let health = health_with_quorum(&self.admin).await;
+        let health = health.ok_or(Failure::Postponed)?;
+        self.last_start = Some(start);
+
         // A drill must not hide that the original is down.
-        if admin.member.settings().view().is_restore_drill() {
-            continue;
+        if member.settings().view().is_restore_drill() {
+            return Ok(());
         }
 
-        let cluster = admin.overview().identity.cluster_name;
-        let sent = heartbeat.send(&cluster, &health).await;
-        let error = sent.err().map(|error| error.to_string());
-        match &error {
-            _ if error == last_error => {}
-            Some(error) => warn!(error, "failed to send health ping"),
-            None => info!("health pings resumed"),
-        }
-        last_error = error;
+        let cluster = self.admin.overview().identity.cluster_name;
+        let sent = self.heartbeat.send(&cluster, &health).await;
+        sent.map_err(Failure::error)
+    }
+
+    fn interval(&self) -> Duration {
+        let elapsed = self.last_start.map(|start| start.elapsed());
+        self.heartbeat
+            .interval
+            .saturating_sub(elapsed.unwrap_or_default())
     }
 }
 

@@ -9,5 +9,5 @@ mod service;
 
 pub(crate) use channels::health_checks;
 pub use channels::{list, remove, save, test, test_draft};
-pub use heartbeat::send_heartbeats;
+pub use heartbeat::HealthPings;
 pub use service::run;

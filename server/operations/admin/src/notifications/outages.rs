@@ -41,7 +41,7 @@ impl OutageSearch {
 
 /// Returns the outages that have ended, oldest first.
 pub(super) fn ended(admin: &Admin) -> Vec<EndedOutage> {
-    let mut pauses = availability::recorded(admin).1;
+    let mut pauses = availability::recorded(admin);
     pauses.retain(|pause| !pause.is_brief);
 
     // Receivers may use the ID to detect repetitions, so it must differ between sites.

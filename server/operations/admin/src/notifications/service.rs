@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck};
-use kvorum_member::settings::SettingsError;
+use kvorum_member::{Record, RecordError};
 use kvorum_notify::{Attempt, Channels, EndedOutage, Ledger, Observation, Outcome, Role, deliver};
 use kvorum_settings::{NOTIFICATION_CHANNELS, SettingTopic};
 use kvorum_types::Timestamp;
@@ -21,8 +21,7 @@ use crate::context::Admin;
 use crate::process::notifications::Standing;
 use crate::queries;
 
-/// Name of the replicated record.
-const RECORD: &str = "notifications";
+static RECORD: Record<Ledger> = Record::json("notifications");
 const TICK: Duration = Duration::from_secs(1);
 /// Timeout of requests to the cluster, so that they cannot hold up deliveries.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -136,19 +135,20 @@ impl Service {
     }
 
     fn load_record(&mut self) {
-        let record = self.admin.member.settings().record(RECORD);
-        let Some((version, bytes)) = record.filter(|(version, _)| *version != self.version) else {
+        let tables = self.admin.member.console();
+        let version = RECORD.version(&tables);
+        if std::mem::replace(&mut self.version, version) == version {
             return;
-        };
+        }
 
-        let ledger = Ledger::decode(&bytes)
-            .inspect_err(|error| warn!(%error, "notification history is corrupt; resetting it"));
-        self.admin
-            .process
-            .notifications
-            .notifier()
-            .set_saved(ledger.unwrap_or_default());
-        self.version = version;
+        // Notifications are still sent if the record is unreadable. They then stay in the local file.
+        match RECORD.get(&tables) {
+            Ok(ledger) => {
+                let mut notifier = self.admin.process.notifications.notifier();
+                notifier.set_saved(ledger.unwrap_or_default());
+            }
+            Err(error) => warn!(%error, "failed to read notification history"),
+        }
     }
 
     async fn step(&mut self) {
@@ -316,18 +316,17 @@ impl Service {
             return false;
         };
 
-        let settings = self.admin.member.settings();
-        let put = settings.put_record(RECORD, self.version, ledger.encode().into());
+        let put = RECORD.replace(&self.admin.member, self.version, Some(&ledger));
         let result = timeout(REQUEST_TIMEOUT, put).await;
         self.load_record();
 
         let error = match result {
-            Ok(Ok(_)) => {
+            Ok(Ok(())) => {
                 self.save_failed_at = None;
                 return true;
             }
             // The next step merges again.
-            Ok(Err(SettingsError::RecordChanged)) => return false,
+            Ok(Err(RecordError::Changed)) => return false,
             Ok(Err(error)) => error.to_string(),
             Err(elapsed) => elapsed.to_string(),
         };

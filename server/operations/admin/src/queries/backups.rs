@@ -279,8 +279,9 @@ async fn run_test(
 ) -> Result<bool, BackupRequestError> {
     let settings = handle.settings();
     let view = match update.as_deref().map(PreparedUpdate::decode) {
-        Some(update) => settings.preview(&update.ok_or(BackupRequestError::Invalid("settings"))?),
-        None => settings.view(),
+        Some(Some(update)) => settings.preview(&update).await,
+        Some(None) => return Err(BackupRequestError::Invalid("settings")),
+        None => settings.view_with_secrets().await,
     };
 
     // This comes first, because the next check would create a directory below a bare mount point.

@@ -9,18 +9,15 @@ use bytes::Bytes;
 use kvorum_core::auth::AuthStore;
 use kvorum_core::backend::MetadataWrite;
 use kvorum_core::console::ConsoleStore;
-use kvorum_member::{SITE_RECORD, SiteState};
-use kvorum_proto::kvorumpb::TaskRecord;
+use kvorum_member::{Record, SITE_RECORD, SiteState};
 use kvorum_types::Timestamp;
 use prost::Message;
 
 use super::users::{DISABLED_PASSWORD, name_of, withhold};
 use crate::format::{Entry, decode_rows, encode_rows};
 
-/// Task record with a [`WayBack`].
-pub(crate) const WAY_BACK_RECORD: &str = "way-back";
-/// Task record with the [`CheckedStates`].
-pub(crate) const CHECKED_RECORD: &str = "backup-checked-states";
+pub(crate) const WAY_BACK_RECORD: Record<StoredWayBack> = Record::protobuf("way-back");
+pub(crate) const CHECKED_RECORD: Record<CheckedStates> = Record::protobuf("backup-checked-states");
 /// Number of timelines that are remembered, which keeps the record far below its size limit.
 const TIMELINES_MAX: usize = 1024;
 
@@ -30,7 +27,7 @@ pub(crate) fn is_same_site(first: &SiteState, second: &SiteState) -> bool {
         return first.ca.trust_domain() == second.ca.trust_domain();
     }
 
-    let folder = |state: &SiteState| Some(state.console.record(SITE_RECORD)?.value.clone());
+    let folder = |state: &SiteState| SITE_RECORD.get(&state.console).ok()?;
     if let (Some(first), Some(second)) = (folder(first), folder(second)) {
         return first == second;
     }
@@ -70,7 +67,7 @@ pub(crate) struct WayBack {
 }
 
 #[derive(Message)]
-struct StoredWayBack {
+pub(crate) struct StoredWayBack {
     #[prost(bytes = "bytes", tag = "1")]
     auth_rows: Bytes,
     #[prost(uint64, tag = "2")]
@@ -109,8 +106,7 @@ impl WayBack {
     }
 
     pub(crate) fn load(console: &ConsoleStore) -> Option<Self> {
-        let record = console.record(WAY_BACK_RECORD)?;
-        let stored = StoredWayBack::decode(record.value.clone()).ok()?;
+        let stored = WAY_BACK_RECORD.get(console).ok()??;
         Some(Self {
             auth: SiteState::decode(&decode_rows(stored.auth_rows)?).auth,
             chosen_revision: stored.chosen_revision,
@@ -130,14 +126,9 @@ impl WayBack {
         checked.has_gone_back = true;
 
         let records = [
-            (WAY_BACK_RECORD, stored.encode_to_vec()),
-            (CHECKED_RECORD, checked.encode_to_vec()),
+            WAY_BACK_RECORD.initial(&stored),
+            CHECKED_RECORD.initial(&checked),
         ];
-        let records = records.map(|(name, value)| TaskRecord {
-            name: name.to_owned(),
-            version: 1,
-            value: value.into(),
-        });
         ConsoleStore::initial_writes(std::iter::empty(), &records)
     }
 }
@@ -157,7 +148,7 @@ pub(crate) struct CheckedStates {
 impl CheckedStates {
     /// Returns `None` if the cluster has no such record yet.
     pub(crate) fn load(console: &ConsoleStore) -> Option<Self> {
-        Self::decode(console.record(CHECKED_RECORD)?.value.clone()).ok()
+        CHECKED_RECORD.get(console).ok()?
     }
 
     pub(crate) fn contains(&self, state: &Entry) -> bool {

@@ -2,11 +2,10 @@
 
 use kvorum_core::backend::MetadataWrite;
 use kvorum_core::console::ConsoleStore;
-use kvorum_core::formation::FORMER_CLUSTER_RECORD;
 use kvorum_proto::etcdserverpb::Member;
-use kvorum_proto::kvorumpb::{FormerCluster, TaskRecord};
+use kvorum_proto::kvorumpb::FormerCluster;
+use kvorum_trust::FORMER_CLUSTER_RECORD;
 use kvorum_types::Timestamp;
-use prost::Message as _;
 
 /// Bounds the list after repeated recoveries. The latest members are kept.
 const MEMBERS_MAX: usize = 32;
@@ -17,8 +16,8 @@ pub(crate) fn former_cluster_writes(
     console: &ConsoleStore,
     is_drill: bool,
 ) -> Vec<MetadataWrite> {
-    let earlier = console.record(FORMER_CLUSTER_RECORD);
-    let earlier = earlier.and_then(|record| FormerCluster::decode(record.value.clone()).ok());
+    // The new cluster needs a record of its own, even if that of the replaced one is unreadable.
+    let earlier = FORMER_CLUSTER_RECORD.get(console).unwrap_or_default();
     let earlier = earlier.unwrap_or_default();
     members.extend(earlier.members);
     members.truncate(MEMBERS_MAX);
@@ -31,10 +30,6 @@ pub(crate) fn former_cluster_writes(
         replaced_unix_ms: if is_drill { 0 } else { now.unsigned_ms() },
         members,
     };
-    let record = TaskRecord {
-        name: FORMER_CLUSTER_RECORD.to_owned(),
-        version: 1,
-        value: former.encode_to_vec().into(),
-    };
+    let record = FORMER_CLUSTER_RECORD.initial(&former);
     ConsoleStore::initial_writes(std::iter::empty(), [&record])
 }

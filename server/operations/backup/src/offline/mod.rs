@@ -30,8 +30,10 @@ pub use inspect::{MemberFilesSummary, inspect};
 pub use kvorum_core::raft_log::LogPosition;
 pub use old_files::keep_ended_access;
 pub(crate) use old_files::{OldFiles, left_state_path};
-pub use recover::{ForceNewClusterOptions, ForcedCluster, force_new_cluster, remove_other_members};
-pub(crate) use replaced_clusters::{REPLACED_CLUSTERS_RECORD, ReplacedCluster, ReplacedClusters};
+pub use recover::{
+    ForceNewClusterOptions, ForcedCluster, RECOVERY_RECORD, force_new_cluster, remove_other_members,
+};
+pub(crate) use replaced_clusters::{REPLACED_CLUSTERS_RECORD, ReplacedCluster};
 pub(crate) use replay::Replay;
 pub(crate) use revision_bump::bump_above;
 pub(crate) use snapshot_hash::canonical_record;

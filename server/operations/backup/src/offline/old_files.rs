@@ -72,7 +72,7 @@ impl OldFiles {
 
         let all = found.iter().map(|files| (&files.state, files.restores));
         let all = all.chain(own.map(|tables| (state, count_restores(tables))));
-        let unordered = all.filter(|(state, _)| state.console.record(WAY_BACK_RECORD).is_none());
+        let unordered = all.filter(|(state, _)| WAY_BACK_RECORD.stored(&state.console).is_none());
         let last_unordered = unordered.map(|(_, restores)| restores).max();
         for files in &mut found {
             files.is_superseded = Some(files.restores) < last_unordered;
@@ -110,8 +110,8 @@ impl OldFiles {
         let SiteState {
             auth, ca, console, ..
         } = &self.state;
-        let names = [SITE_RECORD, WAY_BACK_RECORD];
-        let records = names.iter().filter_map(|name| console.record(name));
+        let records = [SITE_RECORD.stored(console), WAY_BACK_RECORD.stored(console)];
+        let records = records.into_iter().flatten();
 
         let mut writes = ca.to_metadata_writes();
         writes.extend(auth.to_metadata_writes());

@@ -13,15 +13,16 @@ use std::sync::Arc;
 
 use kvorum_core::alarm::META_PREFIX as META_ALARM;
 use kvorum_core::backend::MetadataWrite;
-use kvorum_core::console::{ConsoleStore, RECOVERY_RECORD};
+use kvorum_core::console::ConsoleStore;
 use kvorum_core::membership::ClusterMembership;
 use kvorum_core::mvcc::HistoryPosition;
 use kvorum_core::raft_log::{EntryKind, LogPosition};
 use kvorum_core::{ClusterId, MemberId, StateMachine};
 use kvorum_host::durable;
+use kvorum_member::Record;
 use kvorum_member::internals::known_member;
 use kvorum_proto::kvorumpb::console_op::Op;
-use kvorum_proto::kvorumpb::{AuditEvent, ConsoleOp, RecordPut};
+use kvorum_proto::kvorumpb::{AuditEvent, ConsoleOp};
 use kvorum_proto::{AuditOperation, etcdserverpb as pb};
 use kvorum_storage::data_dir::{IDENTITY, Marker, STATE};
 use kvorum_storage::{
@@ -30,16 +31,18 @@ use kvorum_storage::{
 };
 use kvorum_trust::has_certificate_for;
 use kvorum_types::Timestamp;
-use prost::Message as _;
 
 use super::former_cluster::former_cluster_writes;
 use super::initial_state::initial_metadata;
 use super::inspect::OfflineMember;
 use super::recovered_access::RecoveredAccess;
-use super::replaced_clusters::{REPLACED_CLUSTERS_RECORD, ReplacedCluster, ReplacedClusters};
+use super::replaced_clusters::{REPLACED_CLUSTERS_RECORD, ReplacedCluster};
 use super::replay::Replay;
 use super::{OfflineError, bump_above, random, rejected};
 use crate::backup_target::spool::Spool;
+
+/// Number of voters before a forced recovery. Empty once the recovery is finished.
+pub const RECOVERY_RECORD: Record<usize> = Record::text("forced-recovery");
 
 /// Reason of the fence that keeps a half-salvaged member from starting.
 const INTERRUPTED: &str = "`kvorum recover force-single` was interrupted: run it again";
@@ -434,29 +437,21 @@ fn event_writes(
         detail: format!("from {name} at revision {revision}; former voters: {voters}"),
         ..AuditEvent::default()
     };
-    let record = |name: &str, value: Vec<u8>| {
-        Op::Record(RecordPut {
-            name: name.to_owned(),
-            expected_version: console.record(name).map_or(0, |record| record.version),
-            value: value.into(),
-        })
-    };
-    let mut ops = vec![
-        Op::Audit(event),
-        record(RECOVERY_RECORD, voters.to_string().into()),
-    ];
+    let mut records = vec![RECOVERY_RECORD.put(&console, Some(&voters))];
     if cluster_id != files.identity.cluster_id {
-        let earlier = console.record(REPLACED_CLUSTERS_RECORD);
-        let earlier = earlier.map(|record| record.value.clone());
-        let mut replaced =
-            ReplacedClusters::decode(earlier.unwrap_or_default()).unwrap_or_default();
+        let earlier = REPLACED_CLUSTERS_RECORD.get(&console).unwrap_or_default();
+        let mut replaced = earlier.unwrap_or_default();
         replaced.clusters.push(ReplacedCluster {
             id: files.identity.cluster_id.0,
             revision,
             digest,
         });
-        ops.push(record(REPLACED_CLUSTERS_RECORD, replaced.encode_to_vec()));
+        records.push(REPLACED_CLUSTERS_RECORD.put(&console, Some(&replaced)));
     }
+
+    // A record that cannot be written is no reason to keep the site down. The backups then report a gap.
+    let mut ops = vec![Op::Audit(event)];
+    ops.extend(records.into_iter().flatten().map(Op::Record));
 
     let now = Timestamp::now();
     let mut writes = Vec::new();

@@ -36,7 +36,7 @@ impl RecoveredAccess {
         let own = SiteState::of(machine.auth(), machine.ca(), machine.console());
         let mut access = Self::default();
         let old_files = OldFiles::of_site(data_dir, Some(tables), &own, &mut access.warnings);
-        let has_backups = own.console.record(SITE_RECORD).is_some();
+        let has_backups = SITE_RECORD.stored(&own.console).is_some();
         if !own.ca.is_initialized() && !has_backups && old_files.is_empty() {
             return Ok(access);
         }

@@ -1,10 +1,11 @@
 //! Records where the history of a cluster ends that a forced recovery replaces, so that the new one can finish its backups.
 
 use kvorum_core::mvcc::HistoryPosition;
+use kvorum_member::Record;
 use prost::Message;
 
-/// Task record with the [`ReplacedClusters`].
-pub(crate) const REPLACED_CLUSTERS_RECORD: &str = "replaced-clusters";
+pub(crate) const REPLACED_CLUSTERS_RECORD: Record<ReplacedClusters> =
+    Record::protobuf("replaced-clusters");
 
 /// The last position that the survivor of a cluster had.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]

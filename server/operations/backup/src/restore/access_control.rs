@@ -128,7 +128,7 @@ impl RestoredAccess {
 
         // The snapshot of a cluster without a CA and backups is restored exactly, as etcd does it.
         let site = &mut access.site;
-        let has_backups = site.console.record(SITE_RECORD).is_some();
+        let has_backups = SITE_RECORD.stored(&site.console).is_some();
         if site.ca.is_initialized() || has_backups || !old_files.is_empty() {
             let mut way_back = WayBack::new(site.auth.clone(), known_revision, now);
             way_back.has_reinstated_users = options.reinstates_users;

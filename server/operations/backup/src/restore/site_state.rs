@@ -169,11 +169,8 @@ fn key_record(
         backup_key: key.backup_key(),
         cluster_key,
     };
-    Ok(TaskRecord {
-        name: KEY_RECORD.to_owned(),
-        version: 1,
-        value: keys.save().map_err(|error| rejected(error.to_string()))?,
-    })
+    let saved = keys.save().map_err(|error| rejected(error.to_string()))?;
+    Ok(KEY_RECORD.initial(&saved))
 }
 
 /// Returns the key that opens the CA and the secrets of `state`; `None` if the new cluster gets its own CA.

@@ -130,7 +130,7 @@ impl SnapshotSource<'_> {
 
     /// Returns the latest access in the backups of the snapshot's site, if it has any and they respond.
     fn read_backups(&self, state: &SiteState, warnings: &mut Vec<String>) -> Option<LatestAccess> {
-        let folder = String::from_utf8(state.console.record(SITE_RECORD)?.value.to_vec()).ok()?;
+        let folder = SITE_RECORD.get(&state.console).ok()??;
         let setting = state.console.settings().get(BACKUP_TARGET);
         let stored = match setting.and_then(|setting| setting.value.as_ref()) {
             Some(Value::Text(text)) => Some(text.as_str()),

@@ -14,7 +14,7 @@ use tracing::{debug, error, info, warn};
 use super::error::BackupError;
 use super::history::History as _;
 use super::losses::{Present, add_losses};
-use super::records::{inventory_of, record_inventory, replaced_clusters, site_name};
+use super::records::{inventory_of, read, record_inventory, replaced_clusters, site_name};
 use super::site_folder::UsedFolder;
 use super::status::BackupStep;
 use super::writer::Writer;
@@ -150,20 +150,15 @@ impl BackupTask {
         if !self.has_current_key()? {
             return Err(BackupError::KeyChanged);
         }
-        let records = self.handle.settings();
         let keys = self.archive.keys()?;
         if site_name(&self.handle).is_none() {
-            records
-                .put_record(
-                    SITE_RECORD,
-                    0,
-                    format!("{SITE_PREFIX}{:016x}", random()?).into(),
-                )
-                .await?;
+            let name = format!("{SITE_PREFIX}{:016x}", random()?);
+            SITE_RECORD.replace(&self.handle, 0, Some(&name)).await?;
         }
         let folder = self.open_folder().await?;
 
-        let (version, saved) = records.record(KEY_RECORD).unwrap_or_default();
+        let version = KEY_RECORD.version(&self.handle.console());
+        let saved = read(&self.handle, &KEY_RECORD).unwrap_or_default();
         let last_key =
             MemberKeys::load(&saved, keys.cluster_key.clone()).map(|last| last.backup_key);
         let previous_key = last_key.as_ref().filter(|last| **last != self.key);
@@ -195,8 +190,9 @@ impl BackupTask {
         }
 
         if last_key.as_ref() != Some(&self.key) {
-            records
-                .put_record(KEY_RECORD, version, self.archive.keys()?.save()?)
+            let saved = self.archive.keys()?.save()?;
+            KEY_RECORD
+                .replace(&self.handle, version, Some(&saved))
                 .await?;
         }
         Ok(writer)

@@ -21,7 +21,7 @@ pub enum BackupError {
     #[error(transparent)]
     Task(#[from] JoinError),
     #[error(transparent)]
-    Settings(#[from] kvorum_member::settings::SettingsError),
+    Record(#[from] kvorum_member::RecordError),
     #[error(transparent)]
     Setting(#[from] super::InvalidSetting),
     #[error(transparent)]

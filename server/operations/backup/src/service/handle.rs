@@ -103,6 +103,7 @@ impl BackupService {
         handle: &MemberHandle,
         folder: BackupTarget,
     ) -> Result<Site, BackupError> {
+        handle.wait_for_cluster_key().await;
         let key = settings::backup_key(&handle.settings().view(), self.host())?
             .ok_or(BackupError::KeyChanged)?;
         Ok(Site::open(folder, &key, member_keys(handle, &key)?.readers()).await?)

@@ -273,7 +273,8 @@ impl ConfigWatcher {
                         self.handle.maintenance().keep_changes(0);
                     }
 
-                    let reason = Some(error.to_string());
+                    // The recovery key and the credentials are secrets, whose key a new member is about to receive.
+                    let reason = (!self.handle.awaits_cluster_key()).then(|| error.to_string());
                     self.settings.report_failure(error.name, reason);
                     let _ = tokio::time::timeout(RETRY_INTERVAL, self.changes.changed()).await;
                 }

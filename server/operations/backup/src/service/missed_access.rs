@@ -17,7 +17,6 @@ use kvorum_member::{MemberHandle, SiteState, StateRows};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{AuditEvent, command};
 use kvorum_trust::MemberCa as _;
-use prost::Message as _;
 use tracing::{debug, warn};
 
 use super::BackupTask;
@@ -167,7 +166,10 @@ impl BackupTask {
     /// After a failure, the next member that takes over the backups checks those states again.
     async fn save_checked(&self, checked: CheckedStates) {
         if self.handle.leader() != 0 && checked != checked_states(&self.handle) {
-            replicate(&self.handle, CHECKED_RECORD, checked.encode_to_vec()).await;
+            replicate(&self.handle, &CHECKED_RECORD, |recorded| {
+                *recorded = Some(checked.clone())
+            })
+            .await;
         }
     }
 

@@ -5,14 +5,15 @@
 use std::time::Duration;
 
 use kvorum_admin_api::backups::PruneFailure;
+use kvorum_member::Record;
 use kvorum_types::Timestamp;
 use tracing::warn;
 
 use super::BackupTask;
-use super::records::replicate;
+use super::records::{read, replicate};
 
-/// Task record with the current [`PruneFailure`] as JSON, or `null`.
-const FAILURE_RECORD: &str = "backup-prune-failure";
+/// The current failure, or `null`.
+const FAILURE_RECORD: Record<Option<PruneFailure>> = Record::json("backup-prune-failure");
 /// Time after the first failure from which another one counts as persistent.
 const GRACE: Duration = Duration::from_mins(5);
 /// Time after which pruning pauses until the next tick, because no changes are saved while it runs.
@@ -33,8 +34,7 @@ fn after_failure(earlier: Option<&PruneFailure>, error: String, now: Timestamp) 
 
 impl BackupTask {
     pub(super) fn recorded_prune_failure(&self) -> Option<PruneFailure> {
-        let (_, value) = self.handle.settings().record(FAILURE_RECORD)?;
-        serde_json::from_slice::<Option<PruneFailure>>(&value).ok()?
+        read(&self.handle, &FAILURE_RECORD)?
     }
 
     /// Deletes the files that are past retention, and reports the result.
@@ -60,8 +60,10 @@ impl BackupTask {
         // The error may differ each time, and an immutable bucket fails forever, so only a change of state is written.
         let state = |failure: &PruneFailure| failure.is_persistent;
         if failure.as_ref().map(state) != recorded.as_ref().map(state) {
-            let value = serde_json::to_vec(&failure).expect("plain data");
-            replicate(&self.handle, FAILURE_RECORD, value).await;
+            replicate(&self.handle, &FAILURE_RECORD, |recorded| {
+                *recorded = Some(failure.clone())
+            })
+            .await;
         }
     }
 

@@ -3,20 +3,21 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_member::{MemberHandle, SnapshotChunk, SnapshotStream, StoreHash};
-use tracing::{debug, warn};
+use kvorum_member::{MemberHandle, Record, SnapshotChunk, SnapshotStream, StoreHash};
+use tracing::warn;
 
 use super::archive::Archive;
 use super::error::BackupError;
 use super::history::History as _;
+use super::records::{read, replicate};
 use super::writer::UploadedSnapshot;
 use crate::backup_target::{BackupTarget, Upload};
 use crate::format::{BackupFile, DecryptionKeys, SnapshotEncoder, SnapshotFile};
 use crate::offline::{snapshot_hash, temp_file};
 
-/// Task record with the file name and the ID of the upload in progress, separated by a space. No member can abort an upload
+/// The file name and the ID of the upload in progress, separated by a space. No member can abort an upload
 /// when it crashes or loses its connection, so whichever saves the next snapshot does.
-const UPLOAD_RECORD: &str = "backup-upload";
+const UPLOAD_RECORD: Record<String> = Record::text("backup-upload");
 
 /// Uploads a snapshot, reads it back through `temp_dir`, and compares it with the store. `oldest_revision` is the first
 /// restorable one of the timeline, if it has one; keys that were deleted by then are of no use to a listing.
@@ -63,7 +64,11 @@ pub(super) async fn save(
         )
         .await?;
     if let Some(id) = &upload.id {
-        record_upload(&handle, format!("{} {id}", BackupFile::Snapshot(file))).await;
+        record_upload(
+            &handle,
+            Some(format!("{} {id}", BackupFile::Snapshot(file))),
+        )
+        .await;
     }
 
     if let Err(error) = write_chunks(&mut upload, first, &mut stream).await {
@@ -71,7 +76,7 @@ pub(super) async fn save(
         return Err(error);
     }
     let (digest, bytes) = upload.finish().await?;
-    record_upload(&handle, String::new()).await;
+    record_upload(&handle, None).await;
 
     let uploaded = UploadedSnapshot {
         file,
@@ -87,8 +92,7 @@ pub(super) async fn save(
 }
 
 async fn abort_interrupted_upload(handle: &MemberHandle, folder: &BackupTarget) {
-    let (_, record) = handle.settings().record(UPLOAD_RECORD).unwrap_or_default();
-    let record = String::from_utf8_lossy(&record);
+    let record = read(handle, &UPLOAD_RECORD).unwrap_or_default();
 
     if let Some((name, id)) = record.split_once(' ')
         && let Some(file) = BackupFile::parse(name)
@@ -99,17 +103,11 @@ async fn abort_interrupted_upload(handle: &MemberHandle, folder: &BackupTarget) 
 }
 
 /// A failure does not stop the backup. It leaves the upload to the bucket's lifecycle rule.
-async fn record_upload(handle: &MemberHandle, upload: String) {
-    let records = handle.settings();
-    let (version, recorded) = records.record(UPLOAD_RECORD).unwrap_or_default();
-
-    if recorded != upload
-        && let Err(error) = records
-            .put_record(UPLOAD_RECORD, version, upload.into())
-            .await
-    {
-        debug!(%error, "failed to record the upload");
-    }
+async fn record_upload(handle: &MemberHandle, upload: Option<String>) {
+    replicate(handle, &UPLOAD_RECORD, |recorded| {
+        recorded.clone_from(&upload)
+    })
+    .await;
 }
 
 async fn write_chunks(

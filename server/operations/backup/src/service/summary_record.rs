@@ -2,24 +2,29 @@
 //!
 //! The summary only saves work. If it is missing, torn or outdated, the listing is longer.
 
+use bytes::Bytes;
 use kvorum_core::console::RECORD_BYTES_MAX;
+use kvorum_member::Record;
 
 use super::BackupTask;
-use super::records::replicate;
+use super::records::{read, replicate};
 use crate::catalog::CatalogSummary;
 
 /// Maximum number of records. Each holds the summary of several hundred snapshots.
 const RECORDS_MAX: usize = 16;
 
-fn record_names() -> impl Iterator<Item = String> {
-    (0..RECORDS_MAX).map(|index| format!("backup-outline-{index}"))
+fn records() -> Vec<Record<Bytes>> {
+    let parts = Record::bytes("backup-outline-");
+    (0..RECORDS_MAX).map(|index| parts.of(index)).collect()
 }
 
 impl BackupTask {
     /// Returns this member's summary or the replicated one, whichever leaves fewer files to list.
     pub(super) fn latest_summary(&self) -> Option<CatalogSummary> {
-        let records = self.handle.settings();
-        let parts = record_names().map_while(|name| Some(records.record(&name)?.1));
+        let records = records();
+        let parts = records
+            .iter()
+            .map_while(|record| read(&self.handle, record));
         let replicated = CatalogSummary::decode(&parts.collect::<Vec<_>>().concat());
 
         let both = replicated.into_iter().chain(self.summary.clone());
@@ -32,12 +37,9 @@ impl BackupTask {
             return;
         };
 
-        let names: Vec<String> = record_names().collect();
-        for (name, part) in names.iter().zip(encoded.chunks(RECORD_BYTES_MAX)) {
-            let saved = self.handle.settings().record(name);
-            if saved.is_none_or(|(_, saved)| saved[..] != *part) {
-                replicate(&self.handle, name, part.to_vec()).await;
-            }
+        for (record, part) in records().iter().zip(encoded.chunks(RECORD_BYTES_MAX)) {
+            let edit = |saved: &mut Option<Bytes>| *saved = Some(Bytes::copy_from_slice(part));
+            replicate(&self.handle, record, edit).await;
         }
     }
 }

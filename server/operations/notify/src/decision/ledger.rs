@@ -59,17 +59,8 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Decodes the record.
-    ///
-    /// # Errors
-    /// Returns an error if it is corrupt.
-    pub fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
-        serde_json::from_slice(bytes)
-    }
-
-    /// Encodes the record.
-    #[must_use]
-    pub fn encode(&self) -> Vec<u8> {
+    /// Returns the record as it is stored.
+    pub(super) fn encode(&self) -> Vec<u8> {
         // These types have no map keys or custom serializers, so this cannot fail.
         serde_json::to_vec(self).unwrap_or_default()
     }

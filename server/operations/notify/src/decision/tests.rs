@@ -109,7 +109,7 @@ impl Cluster {
         let member = &mut self.members[index];
         member.set_saved(self.record.clone());
         if let Some(ledger) = member.to_save(role).filter(|_| !self.is_disk_full) {
-            self.record = Ledger::decode(&ledger.encode()).expect("the record decodes");
+            self.record = serde_json::from_slice(&ledger.encode()).expect("the record decodes");
             self.writes += 1;
             member.set_saved(self.record.clone());
         }
@@ -476,7 +476,7 @@ fn deferred(recipient: &str) -> Outcome {
 
 /// Returns the notifier of a new leader, which has only the record.
 fn successor(notifier: &Notifier) -> Notifier {
-    let record = Ledger::decode(&notifier.view().encode());
+    let record = serde_json::from_slice::<Ledger>(&notifier.view().encode());
     let mut successor = Notifier::default();
     successor.set_saved(record.expect("the record decodes"));
     successor

@@ -23,7 +23,6 @@ use kvorum_proto::{AuditOperation, etcdserverpb as pb};
 use kvorum_storage::data_dir::PKI;
 use kvorum_types::Timestamp;
 use sha2::{Digest as _, Sha256};
-use tokio::time::timeout;
 
 use super::issue::{ClientCertificateOrder, KeyOrigin, default_lifetime_s};
 use super::managed::{Managed, blocking};
@@ -34,8 +33,6 @@ use crate::handle::CaHandle;
 use crate::key_store::{CaKeyStore, CaRequestError, der, to_bytes};
 
 const DAY_S: i64 = 24 * 3600;
-/// How long to wait for a new cluster's CA to be committed after the first election.
-const CA_INIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Default TTLs of a join token and of an administrator token.
 const TOKEN_TTL_S: i64 = 30 * 60;
 const ADMIN_TOKEN_TTL_S: i64 = 10 * 60;
@@ -275,24 +272,17 @@ impl CaHandle<'_> {
         self.handle.ca_state()
     }
 
-    /// Returns the CA state after a read barrier. In a new cluster, waits briefly for the CA to be created.
+    /// Returns the CA state after a read barrier. A new cluster or member first waits for its cluster key.
     pub async fn latest_state(self) -> Result<Arc<CaState>, Error> {
-        self.wait_created().await;
+        self.handle.wait_for_cluster_key().await;
         self.handle.read_barrier().await?;
         Ok(self.state())
     }
 
-    /// Waits briefly for the CA of a new cluster to be created. Returns immediately if the cluster uses none.
-    pub async fn wait_created(self) {
-        let _ = self.keys().await;
-    }
-
-    /// Returns the CA keys. Waits briefly for the CA of a new cluster, and for the cluster key of a new member.
+    /// Returns the CA keys. A new cluster or member first waits for its cluster key.
     pub(crate) async fn keys(self) -> Result<Arc<CaKeyStore>, CaError> {
         let keys = self.key_store().ok_or(CaError::NotInitialized)?;
-        let mut changes = self.handle.watch_ca_state();
-        let ready = changes.wait_for(|ca_state| keys.envelope(ca_state).is_some());
-        let _ = timeout(CA_INIT_TIMEOUT, ready).await;
+        self.handle.wait_for_cluster_key().await;
         let is_initialized = self.state().is_initialized();
         is_initialized
             .then_some(keys)
@@ -303,7 +293,9 @@ impl CaHandle<'_> {
     pub(crate) async fn keys_and_state(
         self,
     ) -> Result<(Arc<CaKeyStore>, Arc<CaState>), CaRequestError> {
-        Ok((self.keys().await?, self.latest_state().await?))
+        let keys = self.keys().await?;
+        self.handle.read_barrier().await?;
+        Ok((keys, self.state()))
     }
 
     /// Issues the first certificate of a client's key.

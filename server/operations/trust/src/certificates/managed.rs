@@ -17,6 +17,7 @@ use bytes::Bytes;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::ca::{CaState, due_host_add};
 use kvorum_member::MemberHandle;
+use kvorum_member::duty::{Backoff, Duty, Failure, Needs};
 use kvorum_member::internals::u64_prefix;
 use kvorum_pki::secret_files::{self, PUBLIC_MODE};
 use kvorum_pki::{CertificateChain, KeyPair, certificates_to_pem, csr};
@@ -29,7 +30,6 @@ use kvorum_types::Timestamp;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep};
 
 use super::issue::{ClientCertificateOrder, audit};
 use super::pki_dir::PkiDir;
@@ -40,12 +40,9 @@ use crate::key_store::{CaKeyStore, CaRequestError, MemberCertError, der};
 const PREFIX: &str = "managed-";
 /// Prefix of such files from an earlier member of this host, until the cluster has been checked for their keys.
 const INHERITED_PREFIX: &str = "inherited-";
-const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Time for which renewals may fail without a warning. A new member waits for the cluster key, and a rotation of the root
-/// can overtake an attempt.
-const FAILURE_GRACE: Duration = Duration::from_secs(30);
-/// Delay after a failure that is reported. It is long because every attempt may add a certificate to the CA state.
-const RETRY_INTERVAL: Duration = Duration::from_secs(600);
+/// Bounds of the delay after a failed renewal. It is long because every attempt may add a certificate to the CA state.
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(20);
+const RETRY_DELAY_MAX: Duration = Duration::from_mins(10);
 
 const RENEWAL_FAILED: Condition = Condition::new(
     CheckName::CertificateRenewal,
@@ -319,69 +316,83 @@ pub(crate) async fn blocking<T: Send + 'static>(
     result.map_err(|error| MemberCertError(error.to_string()))?
 }
 
-/// Renews the managed certificates for as long as the member runs.
-pub(crate) async fn renewal_loop(handle: MemberHandle, files: PkiDir, keys: Arc<CaKeyStore>) {
-    handle.ready().await;
-    handle.ca().wait_created().await;
-    let mut retry_at = Instant::now();
-    let mut failing_since: Option<Instant> = None;
-    let mut directories = Vec::new();
-    loop {
-        let ca_state = handle.ca().state();
-        let adopted = adopt_inherited(&files, &ca_state);
-        let (mut all, mut failures) = match adopted.and_then(|()| Managed::load_all(&files)) {
-            Ok(all) => (all, Vec::new()),
-            Err(error) => (Vec::new(), vec![error.to_string()]),
-        };
+/// Renews the managed certificates.
+pub(crate) struct ManagedRenewal {
+    files: PkiDir,
+    keys: Arc<CaKeyStore>,
+    backoff: Backoff,
+    /// State of the directories at the last step, while renewals fail.
+    directories: Vec<Option<[u32; 3]>>,
+}
+
+impl ManagedRenewal {
+    pub(crate) const fn new(files: PkiDir, keys: Arc<CaKeyStore>) -> Self {
+        Self {
+            files,
+            keys,
+            backoff: Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX),
+            directories: Vec::new(),
+        }
+    }
+
+    /// Ends the delay after a failure if a directory has changed, because it may have been repaired.
+    fn notice_repairs(&mut self, all: &[Managed]) {
+        let before = std::mem::take(&mut self.directories);
+        if self.backoff.is_failing() {
+            self.directories = all.iter().map(directory_state).collect();
+        }
+        if !before.is_empty() && before != self.directories {
+            self.backoff.retry_now();
+        }
+    }
+}
+
+impl Duty for ManagedRenewal {
+    const NAME: &'static str = "renew a managed client certificate";
+    const INTERVAL: Duration = Duration::from_secs(2);
+    const NEEDS: Needs = Needs::Ready;
+    const FAILS_AS: Condition = RENEWAL_FAILED;
+    /// A rotation of the root can overtake an attempt.
+    const GRACE: Duration = Duration::from_secs(30);
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        member.wait_for_cluster_key().await;
+        let ca_state = member.ca().state();
+        if !ca_state.is_initialized() {
+            return Err(Failure::Postponed);
+        }
+
+        adopt_inherited(&self.files, &ca_state).map_err(Failure::error)?;
+        let mut all = Managed::load_all(&self.files).map_err(Failure::error)?;
 
         // This continues between two attempts, because a lockout may delete a record soon after its revocation.
+        let mut results = Vec::new();
         for managed in &mut all {
-            let saved = managed.observe_and_save(&ca_state, &files);
-            failures.extend(saved.err().map(|error| error.to_string()));
+            let saved = managed.observe_and_save(&ca_state, &self.files);
+            results.push(saved.map_err(Failure::error));
         }
 
-        // Each attempt issues a certificate, so retries are rare. A changed directory may have been repaired, though.
-        let before = std::mem::take(&mut directories);
-        if failing_since.is_some() {
-            directories = all.iter().map(directory_state).collect();
-        }
-        let has_changed = !before.is_empty() && before != directories;
-        if Instant::now() < retry_at && !has_changed {
-            sleep(CHECK_INTERVAL).await;
-            continue;
-        }
-
-        for managed in all {
-            match renew(&handle, &keys, managed).await {
-                Err(CaRequestError::Rejected(error)) if error.is_temporary() => {}
-                Err(error) => failures.push(error.to_string()),
-                Ok(()) => {}
-            }
-        }
-
-        let now = Instant::now();
-        failing_since = (!failures.is_empty()).then(|| failing_since.unwrap_or(now));
-        let is_lasting = failing_since.is_some_and(|since| now - since >= FAILURE_GRACE);
-
-        // A member that has just joined receives the cluster key within seconds. Without it, an attempt issues nothing.
-        if failing_since.is_some() && keys.cluster_key(&ca_state).is_ok() {
-            retry_at = now
-                + if is_lasting {
-                    RETRY_INTERVAL
-                } else {
-                    FAILURE_GRACE
-                };
-        }
-
-        let detail = is_lasting.then(|| {
-            format!(
-                "Failed to renew a managed client certificate: {}.",
-                failures.join("; ")
-            )
-        });
-        handle.local_checks().set(RENEWAL_FAILED, detail);
-        sleep(CHECK_INTERVAL).await;
+        self.notice_repairs(&all);
+        let renewals = renew_all(member, &self.keys, all);
+        results.push(self.backoff.attempt(renewals).await);
+        Failure::combine(results, "; ")
     }
+}
+
+async fn renew_all(
+    member: &MemberHandle,
+    keys: &CaKeyStore,
+    all: Vec<Managed>,
+) -> Result<(), Failure> {
+    // Without the cluster key, an attempt issues nothing, so the next one need not wait.
+    let lacks_key = member.awaits_cluster_key();
+
+    let mut results = Vec::new();
+    for managed in all {
+        let renewed = renew(member, keys, managed).await;
+        results.push(renewed.map_err(|error| Failure::from(error).expected_if(lacks_key)));
+    }
+    Failure::combine(results, "; ")
 }
 
 /// Returns the owner, the group, and the type and mode of a certificate's directory; `None` if it cannot be examined.

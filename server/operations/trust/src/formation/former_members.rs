@@ -7,40 +7,50 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kvorum_core::formation::{HostState, is_rival, split_brain_winner};
+use kvorum_member::duty::{Duty, Failure, Needs};
 use kvorum_member::{ExitReason, MemberHandle, fence};
 use kvorum_peer::IncomingRival;
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::{MemberHost, PeerRivalRequest};
 use kvorum_types::Timestamp;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::own_state::OwnState;
 
-/// Former members that return together serve after about an election timeout.
-const QUERY_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after a recovery from which its former members are queried only once a minute. They have probably been retired.
 const WATCHFUL_PERIOD: Duration = Duration::from_hours(30 * 24);
 const LATE_QUERY_INTERVAL: Duration = Duration::from_secs(60);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs until this member must stop. Sends nothing unless its cluster has replaced another.
-pub(crate) async fn watch_former_members(own: OwnState) {
-    loop {
-        own.record_replacement().await;
-        if let Some(reason) = run_round(&own).await {
-            return own.handle.stop_with(reason);
-        }
+/// Queries the former members. Sends nothing unless this member's cluster has replaced another.
+pub(crate) struct FormerMembersWatch(pub(crate) OwnState);
 
+impl Duty for FormerMembersWatch {
+    const NAME: &'static str = "watch for the members of the replaced cluster";
+    /// Former members that return together serve after about an election timeout.
+    const INTERVAL: Duration = Duration::from_secs(1);
+    const NEEDS: Needs = Needs::Nothing;
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        let recorded = self.0.record_replacement().await;
+        if let Some(reason) = run_round(&self.0).await {
+            member.stop_with(reason);
+        }
+        Ok(recorded?)
+    }
+
+    fn interval(&self) -> Duration {
+        let own = &self.0;
         let is_late = own.former_cluster().is_some_and(|former| {
             let replaced = Timestamp::from_unsigned_ms(former.replaced_unix_ms);
             former.replaced_unix_ms != 0 && own.handle.time().now.since(replaced) > WATCHFUL_PERIOD
         });
-        let interval = if is_late {
+
+        if is_late {
             LATE_QUERY_INTERVAL
         } else {
-            QUERY_INTERVAL
-        };
-        sleep(interval).await;
+            Self::INTERVAL
+        }
     }
 }
 

@@ -9,9 +9,10 @@ mod own_state;
 mod split_brain;
 mod waiting_host;
 
-pub(crate) use former_members::{respond_to_rival, watch_former_members};
+pub(crate) use former_members::{FormerMembersWatch, respond_to_rival};
 pub(crate) use join_server::respond;
 pub use old_files::{OldFiles, reinstate};
+pub use own_state::FORMER_CLUSTER_RECORD;
 pub(crate) use own_state::OwnState;
-pub(crate) use split_brain::watch_for_split_brain;
+pub(crate) use split_brain::SplitBrainWatch;
 pub use waiting_host::{FormationProgress, WaitingHost};

@@ -1,14 +1,15 @@
 //! What this member reports to the hosts that may run another cluster, or none.
 
 use kvorum_core::MemberId;
-use kvorum_core::formation::FORMER_CLUSTER_RECORD;
-use kvorum_member::MemberHandle;
+use kvorum_member::{MemberHandle, Record, RecordError};
 use kvorum_proto::kvorumpb::{FormerCluster, MemberHost, ServedPeriod};
 use kvorum_types::Timestamp;
-use prost::Message as _;
-use tracing::{debug, info};
+use tracing::info;
 
 use crate::handle::MemberCa as _;
+
+/// The cluster that a recovery or a restore has replaced.
+pub const FORMER_CLUSTER_RECORD: Record<FormerCluster> = Record::protobuf("former-cluster");
 
 #[derive(Clone)]
 pub(crate) struct OwnState {
@@ -37,7 +38,7 @@ impl OwnState {
 
         // Even a cluster that has replaced none reports its restore. It would otherwise seem older than its predecessor, if
         // that was itself restored or recovered, and any member of that one could stop it.
-        let recovered = self.recorded().map(|(_, former)| former.recovered_unix_ms);
+        let recovered = self.recorded().map(|former| former.recovered_unix_ms);
         let replaced = self
             .former_cluster()
             .map(|former| match former.replaced_unix_ms {
@@ -64,37 +65,37 @@ impl OwnState {
     }
 
     /// Records the time at which a drill has ended, if that is due. The original may have served until then.
-    pub(super) async fn record_replacement(&self) {
-        let is_due = |(_, former): &(u64, FormerCluster)| {
-            former.replaced_unix_ms == 0 && self.has_replaced() && self.handle.is_leader()
-        };
-        let Some((version, mut former)) = self.recorded().filter(is_due) else {
-            return;
-        };
-
-        former.replaced_unix_ms = self.handle.time().now.unsigned_ms();
-        let records = self.handle.settings();
-        let put = records.put_record(
-            FORMER_CLUSTER_RECORD,
-            version,
-            former.encode_to_vec().into(),
-        );
-        match put.await {
-            Ok(_) => info!("the drill has ended; members of the original cluster will be fenced"),
-            Err(error) => debug!(%error, "failed to record the end of the drill"),
+    pub(super) async fn record_replacement(&self) -> Result<(), RecordError> {
+        let recorded = FORMER_CLUSTER_RECORD.get(&self.handle.console())?;
+        let is_open = recorded.is_some_and(|former| former.replaced_unix_ms == 0);
+        if !(is_open && self.has_replaced() && self.handle.is_leader()) {
+            return Ok(());
         }
+
+        let now_ms = self.handle.time().now.unsigned_ms();
+        let end_drill = |recorded: &mut Option<FormerCluster>| {
+            if let Some(former) = recorded
+                && former.replaced_unix_ms == 0
+            {
+                former.replaced_unix_ms = now_ms;
+            }
+        };
+        FORMER_CLUSTER_RECORD
+            .update(&self.handle, end_drill)
+            .await?;
+
+        info!("the drill has ended; members of the original cluster will be fenced");
+        Ok(())
     }
 
     /// Returns the cluster that this one has replaced.
     pub(super) fn former_cluster(&self) -> Option<FormerCluster> {
-        let (_, former) = self.recorded()?;
-        self.has_replaced().then_some(former)
+        self.recorded().filter(|_| self.has_replaced())
     }
 
-    /// Returns the record with its version.
-    fn recorded(&self) -> Option<(u64, FormerCluster)> {
-        let (version, record) = self.handle.settings().record(FORMER_CLUSTER_RECORD)?;
-        Some((version, FormerCluster::decode(record).ok()?))
+    /// Returns `None` also if the record is unreadable, which [`record_replacement`](Self::record_replacement) reports.
+    fn recorded(&self) -> Option<FormerCluster> {
+        FORMER_CLUSTER_RECORD.get(&self.handle.console()).ok()?
     }
 
     /// A drill replaces no cluster, nor does a restore that still waits for its declared hosts, which may have completed

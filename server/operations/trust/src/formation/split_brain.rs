@@ -9,6 +9,7 @@ use kvorum_core::MemberId;
 use kvorum_core::formation::{
     HostList, HostState, MajorityRejection, is_rival, rejection_by_majority, split_brain_winner,
 };
+use kvorum_member::duty::{Duty, Failure, Needs};
 use kvorum_member::{ExitReason, MemberHandle, fence};
 use kvorum_peer::FormationOptions;
 use kvorum_proto::kvorumpb::{FormationRequest, MemberHost};
@@ -18,7 +19,6 @@ use super::own_state::OwnState;
 use super::waiting_host::query;
 use crate::handle::MemberCa as _;
 
-const QUERY_INTERVAL: Duration = Duration::from_secs(3);
 /// Number of consecutive rounds after which rejected certificates are more than a peer that is catching up.
 const UNTRUSTED_ROUNDS_MIN: u32 = 3;
 const DISPLACED: Condition = Condition::new(
@@ -30,25 +30,42 @@ const DISPLACED_DETAIL: &str = "This member has the site's earlier data, but the
                                 CA. If their data volumes are missing, mount them, and restart kvorum there. To join the new \
                                 cluster instead, stop kvorum here, run `kvorum recover set-aside`, and start it again.";
 
-/// Runs until this member must stop. Sends nothing while all declared hosts are connected.
-pub(crate) async fn watch_for_split_brain(own: OwnState) {
-    let handle = &own.handle;
-    let mut untrusted_rounds = 0;
-    loop {
-        tokio::time::sleep(QUERY_INTERVAL).await;
+/// Queries the declared hosts. Sends nothing while all of them are connected.
+pub(crate) struct SplitBrainWatch {
+    own: OwnState,
+    untrusted_rounds: u32,
+}
 
-        let peers = handle.peers();
+impl SplitBrainWatch {
+    pub(crate) const fn new(own: OwnState) -> Self {
+        Self {
+            own,
+            untrusted_rounds: 0,
+        }
+    }
+}
+
+impl Duty for SplitBrainWatch {
+    const NAME: &'static str = "watch for a second cluster";
+    const INTERVAL: Duration = Duration::from_secs(3);
+    const NEEDS: Needs = Needs::Nothing;
+    const PAUSES_FIRST: bool = true;
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        let peers = member.peers();
         let is_untrusted = peers.iter().all(|peer| !peer.is_connected)
             && peers.iter().any(|peer| peer.is_untrusted);
-        untrusted_rounds = if is_untrusted {
-            untrusted_rounds + 1
+        self.untrusted_rounds = if is_untrusted {
+            self.untrusted_rounds + 1
         } else {
             0
         };
 
-        if let Some(reason) = give_way(&own, untrusted_rounds >= UNTRUSTED_ROUNDS_MIN).await {
-            return handle.stop_with(reason);
+        let stays_untrusted = self.untrusted_rounds >= UNTRUSTED_ROUNDS_MIN;
+        if let Some(reason) = give_way(&self.own, stays_untrusted).await {
+            member.stop_with(reason);
         }
+        Ok(())
     }
 }
 
