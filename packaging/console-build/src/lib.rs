@@ -83,7 +83,10 @@ impl ConsoleBuild<'_> {
         };
 
         let mut bundler = (self.cargo)();
+        bundler.args(["run", "--locked", "--bin=console-bundler"]);
         if self.profile == ConsoleProfile::Dist {
+            bundler.arg("--features=console-bundler/package");
+
             // Unoptimized, brotli's best compression takes minutes. Its generic code is compiled as part of the bundler.
             for package in ["brotli", "console-bundler"] {
                 bundler.arg(format!(
@@ -91,7 +94,7 @@ impl ConsoleBuild<'_> {
                 ));
             }
         }
-        bundler.args(["run", "--locked", "--bin=console-bundler", "--", purpose]);
+        bundler.args(["--", purpose]);
         bundler.arg("--module").arg(self.artifacts.join(module));
         bundler.arg("--assets").arg(self.sources.join("assets"));
         execute(bundler.arg("--out").arg(bundle))

@@ -111,6 +111,12 @@ fn store(path: &Path, bytes: &[u8], purpose: Purpose) -> Result<usize> {
     Ok(copy.len())
 }
 
+#[cfg(not(feature = "package"))]
+fn brotli(_: &[u8]) -> Result<Vec<u8>> {
+    anyhow::bail!("the bundler was built without its feature `package`")
+}
+
+#[cfg(feature = "package")]
 fn brotli(mut bytes: &[u8]) -> Result<Vec<u8>> {
     let parameters = brotli::enc::BrotliEncoderParams {
         quality: 11,
