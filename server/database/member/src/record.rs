@@ -1,7 +1,7 @@
 //! Task records: small replicated values in which the members tell each other about their background work.
 //!
 //! The state machine stores a record without interpreting it, so each owner declares a [`Record`] with its type. A record
-//! that this release cannot decode may be valid for another one, and is never overwritten. An empty record counts as absent.
+//! that this release cannot decode may be valid for another one, so no update overwrites it. An empty record counts as absent.
 //! Records are neither sealed nor audited.
 
 use std::borrow::Cow;

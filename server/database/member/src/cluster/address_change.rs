@@ -66,6 +66,8 @@ impl Duty for AddressUpdates {
     const NAME: &'static str = "update the addresses in the member list";
     const INTERVAL: Duration = CHECK_INTERVAL;
     const NEEDS: Needs = Needs::Ready;
+    /// The server commits its own address as soon as it is ready.
+    const PAUSES_FIRST: bool = true;
 
     async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
         let cluster = member.cluster();

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::failure::Failure;
 
-/// Delays the next attempt by as long as the errors have lasted, within bounds. The delay thus doubles each time.
+/// Delays the next attempt after an error. The delay doubles with each error since the last success.
 #[derive(Debug)]
 pub struct Backoff {
     delay_min: Duration,
@@ -17,7 +17,7 @@ pub struct Backoff {
 /// Attempts that have failed in a row.
 #[derive(Debug)]
 struct Errors {
-    since: Instant,
+    delay: Duration,
     retry_at: Instant,
     last_cause: String,
 }
@@ -57,12 +57,12 @@ impl Backoff {
     }
 
     fn delay(&mut self, cause: &str) {
-        let now = Instant::now();
-        let since = self.errors.as_ref().map_or(now, |errors| errors.since);
+        let doubled = self.errors.as_ref().map(|errors| 2 * errors.delay);
+        let delay = doubled.unwrap_or(self.delay_min).min(self.delay_max);
 
         self.errors = Some(Errors {
-            since,
-            retry_at: now + (now - since).clamp(self.delay_min, self.delay_max),
+            delay,
+            retry_at: Instant::now() + delay,
             last_cause: cause.to_owned(),
         });
     }
@@ -103,7 +103,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_errors_double_the_delay() {
         let after_errors = attempts(Failure::error("no disk"), 33).await;
-        assert_eq!(after_errors, [0, 1, 2, 4, 8, 16, 24, 32]);
+        assert_eq!(after_errors, [0, 1, 3, 7, 15, 23, 31]);
 
         let after_elections = attempts(Failure::transient("no leader"), 5).await;
         assert_eq!(after_elections, [0, 1, 2, 3, 4]);

@@ -33,6 +33,11 @@ impl LastingCondition {
         checks.set(self.condition, detail.filter(|_| has_lasted));
     }
 
+    /// Returns the time for which the condition has held without a break.
+    pub(super) fn duration(&self) -> Duration {
+        self.since.map(|since| since.elapsed()).unwrap_or_default()
+    }
+
     /// Records that the condition cannot be evaluated now. If it is raised, it stays so. Otherwise its grace period starts over.
     pub const fn interrupt(&mut self) {
         self.since = None;

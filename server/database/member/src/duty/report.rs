@@ -8,6 +8,9 @@ use tracing::{info, warn};
 use super::failure::Failure;
 use super::lasting::LastingCondition;
 
+/// Time from which a transient failure is logged. Shorter ones are part of every start and every election.
+const NOTABLE_DELAY: Duration = Duration::from_secs(3);
+
 /// What the log says about the failures since the last success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Logged {
@@ -38,8 +41,6 @@ impl FailureReport {
         result: &Result<(), Failure>,
         describe: &dyn Fn(&str) -> String,
     ) {
-        self.log(result);
-
         match result {
             Ok(()) => self.condition.set(checks, None),
             Err(Failure::Postponed) => self.condition.interrupt(),
@@ -47,16 +48,18 @@ impl FailureReport {
                 self.condition.set(checks, Some(describe(cause)));
             }
         }
+        self.log(result);
     }
 
     fn log(&mut self, result: &Result<(), Failure>) {
         let task = self.task;
+        let is_notable = self.condition.duration() >= NOTABLE_DELAY;
         match result {
             Ok(()) if self.logged != Logged::Nothing => {
                 info!(task, "background task has recovered");
                 self.logged = Logged::Nothing;
             }
-            Err(Failure::Transient(reason)) if self.logged == Logged::Nothing => {
+            Err(Failure::Transient(reason)) if is_notable && self.logged == Logged::Nothing => {
                 info!(task, reason, "background task is delayed; retrying");
                 self.logged = Logged::Delay;
             }

@@ -241,7 +241,15 @@ impl SettingsHandle {
     /// Returns an error if this member cannot decrypt a secret of the update, cannot use the new quota, or if a check
     /// from `add_check` rejects the update or exceeds [`CHECK_TIMEOUT`].
     pub async fn check(&self, update: &PreparedUpdate) -> Result<(), SettingsError> {
-        let view = self.preview(update).await;
+        let is_affected = |name: &String| {
+            catalog::cluster_setting(name)
+                .is_some_and(|definition| update.affects(definition.topic))
+        };
+        if update.preview(self.view()).unreadable().any(is_affected) {
+            self.handle.wait_for_cluster_key().await;
+        }
+
+        let view = update.preview(self.view());
         let is_updated = |name: &&String| {
             update
                 .0

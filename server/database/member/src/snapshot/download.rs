@@ -162,8 +162,7 @@ impl MaintenanceHandle<'_> {
         self.handle
             .authorize(caller, &[RequiredPermission::RootRole])?;
 
-        // Without the cluster key in the snapshot, the recovery key would not restore its CA and its secrets.
-        self.handle.wait_for_cluster_key().await;
+        self.wait_for_envelope().await;
         self.start_snapshot(Content::History).await
     }
 

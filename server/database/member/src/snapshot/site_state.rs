@@ -12,7 +12,8 @@ use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_pki::seal::ClusterKey;
 use kvorum_proto::kvorumpb::ClusterSetting;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
-use kvorum_settings::CLUSTER_NAME;
+use kvorum_settings::{BACKUP_KEY, CLUSTER_NAME};
+use tokio::time::timeout;
 
 use crate::handle::MaintenanceHandle;
 use crate::record::Record;
@@ -135,6 +136,18 @@ impl MaintenanceHandle<'_> {
     /// Sets the recovery key that opens the CA and the secrets in this member's snapshots.
     pub fn set_recovery_recipient(self, recipient: Option<PublicKey>) {
         self.handle.shared.keys.set_recovery_recipient(recipient);
+    }
+
+    /// Waits until a new member can write the [`envelope_row`](Self::envelope_row), without which the recovery key would not
+    /// restore a snapshot's CA and secrets. The backup service reads that key from a secret setting.
+    pub(super) async fn wait_for_envelope(self) {
+        let shared = &self.handle.shared;
+        self.handle.wait_for_cluster_key().await;
+
+        if self.handle.settings().get(BACKUP_KEY).is_some() {
+            let recipient = shared.keys.wait_for_recovery_recipient();
+            let _ = timeout(shared.options.request_timeout(), recipient).await;
+        }
     }
 
     /// Returns the rows of a [`SiteState`], except for [`envelope_row`](Self::envelope_row). Equal states give equal

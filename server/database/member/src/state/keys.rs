@@ -3,12 +3,12 @@
 use std::sync::{Arc, OnceLock};
 
 use kvorum_core::ca::CaState;
-use kvorum_host::rw_lock::RwLock;
 use kvorum_peer::ClusterTime;
 use kvorum_pki::Validity;
 use kvorum_pki::age_keys::PublicKey;
 use kvorum_pki::seal::ClusterKey;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use crate::cluster_key::ClusterKeySource;
 
@@ -17,7 +17,7 @@ pub(crate) struct MemberKeys {
     /// Unset without a cluster CA.
     source: OnceLock<Arc<dyn ClusterKeySource>>,
     /// Public half of the recovery key, to which snapshots encrypt the cluster key.
-    recovery_recipient: RwLock<Option<PublicKey>>,
+    recovery_recipient: watch::Sender<Option<PublicKey>>,
     /// Validity of the certificate of the client listener, if it has one.
     server_certificate: Mutex<Option<Validity>>,
 }
@@ -36,11 +36,17 @@ impl MemberKeys {
     }
 
     pub(crate) fn set_recovery_recipient(&self, recipient: Option<PublicKey>) {
-        *self.recovery_recipient.write() = recipient;
+        self.recovery_recipient.send_replace(recipient);
     }
 
     pub(crate) fn recovery_recipient(&self) -> Option<PublicKey> {
-        self.recovery_recipient.read().clone()
+        self.recovery_recipient.borrow().clone()
+    }
+
+    pub(crate) async fn wait_for_recovery_recipient(&self) {
+        let mut changes = self.recovery_recipient.subscribe();
+        let waited = changes.wait_for(Option::is_some).await;
+        waited.expect("`self` keeps the sender alive");
     }
 
     pub(crate) fn set_server_certificate(&self, validity: Validity) {

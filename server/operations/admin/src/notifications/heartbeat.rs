@@ -34,7 +34,7 @@ impl Duty for HealthPings {
     const NAME: &'static str = "send health pings";
     const INTERVAL: Duration = Duration::MAX;
     const NEEDS: Needs = Needs::Nothing;
-    /// The receiver raises the alert. With a warning, the first ping that arrives again would report a failure.
+    /// The receiver raises the alert itself.
     const FAILS_AS: Condition = duty::failing(CheckSeverity::Advice);
 
     async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {

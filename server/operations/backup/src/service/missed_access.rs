@@ -149,27 +149,28 @@ impl BackupTask {
 
         let states = site.catalog.last_states();
         self.access.is_done |= !states.is_empty();
-        let mut checked = checked_states(&self.handle);
-        states.iter().for_each(|(_, state)| checked.add(state));
-        self.save_checked(checked).await;
+        let add_all = |checked: &mut CheckedStates| {
+            states.iter().for_each(|(_, state)| checked.add(state));
+        };
+        self.edit_checked(add_all).await;
         Ok(())
     }
 
     /// Records that this member has written the states up to `head`.
     pub(super) async fn note_saved(&self, head: Entry) {
-        let mut checked = checked_states(&self.handle);
-        checked.add(&head);
-        checked.has_gone_back = false;
-        self.save_checked(checked).await;
+        let add_head = |checked: &mut CheckedStates| {
+            checked.add(&head);
+            checked.has_gone_back = false;
+        };
+        self.edit_checked(add_head).await;
     }
 
     /// After a failure, the next member that takes over the backups checks those states again.
-    async fn save_checked(&self, checked: CheckedStates) {
-        if self.handle.leader() != 0 && checked != checked_states(&self.handle) {
-            replicate(&self.handle, &CHECKED_RECORD, |recorded| {
-                *recorded = Some(checked.clone())
-            })
-            .await;
+    async fn edit_checked(&self, edit: impl Fn(&mut CheckedStates)) {
+        if self.handle.leader() != 0 {
+            let edit =
+                |recorded: &mut Option<CheckedStates>| edit(recorded.get_or_insert_default());
+            replicate(&self.handle, &CHECKED_RECORD, edit).await;
         }
     }
 
