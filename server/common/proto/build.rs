@@ -50,6 +50,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".kvorumpb.Command.op.ca")
         .boxed(".kvorumpb.Command.op.console")
         .boxed(".kvorumpb.Command.requester")
+        .boxed(".kvorumpb.JoinToken.requester")
+        .boxed(".kvorumpb.SetupLink.requester")
         .compile_fds(descriptors)?;
     Ok(())
 }

@@ -1,13 +1,23 @@
-//! The owner of a lease, through restarts and restores. The rules are tested in `core` and against the simulator's model.
+//! The owner of a lease, through restarts, restores and changes of its permissions. The rules are tested in `core` and against the simulator's model.
 
 use std::fs;
 
+use kvorum_tests::access::{Denial, assert_denied};
 use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::{output, succeeded};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::tls::Files;
 use kvorum_tests::until::until;
+
+fn run(member: &Member, files: &Files, line: &str) -> Result<String, String> {
+    succeeded(&member.etcdctl(files, &Vec::from_iter(line.split(' '))))
+}
+
+fn grant(member: &Member, files: &Files) -> String {
+    let granted = run(member, files, "lease grant 600").expect("every application may");
+    granted.split(' ').nth(1).expect("an ID").to_owned()
+}
 
 struct Applications {
     shop: Files,
@@ -24,9 +34,7 @@ impl Applications {
     }
 
     fn grant(&self, member: &Member) -> String {
-        let granted = succeeded(&member.etcdctl(&self.shop, &["lease", "grant", "600"]));
-        let granted = granted.expect("every application may");
-        granted.split(' ').nth(1).expect("an ID").to_owned()
+        grant(member, &self.shop)
     }
 
     fn assert_protected(&self, member: &Member, lease: &str) {
@@ -43,7 +51,6 @@ fn owner_keeps_its_lease_through_a_restart() {
     let dir = TestDir::new("lease-owner");
     let mut member = Member::with_ca(&dir, "a").started();
     let applications = Applications::new(&member);
-    let other = member.issue(&dir.path().join("other"), "other", &["--prefix=/other/"]);
 
     let lease = applications.grant(&member);
     applications.assert_protected(&member, &lease);
@@ -57,15 +64,12 @@ fn owner_keeps_its_lease_through_a_restart() {
         "they count toward its share: {listed}"
     );
 
-    let run =
-        |files, line: String| succeeded(&member.etcdctl(files, &Vec::from_iter(line.split(' '))));
-    run(&other, format!("put /other/x 1 --lease={lease}")).expect("as in etcd");
     for line in [
         "put /shop/lock me --lease",
         "lease keep-alive --once",
         "lease revoke",
     ] {
-        run(&applications.shop, format!("{line} {lease}")).expect(line);
+        run(&member, &applications.shop, &format!("{line} {lease}")).expect(line);
     }
 
     member.run_ok(&["app", "remove", "shop"]);
@@ -73,6 +77,63 @@ fn owner_keeps_its_lease_through_a_restart() {
         let left = member.run_ok(&["ctl", "lease", "list"]);
         (!left.contains(&unused)).then_some(()).ok_or(left)
     });
+}
+
+#[test]
+fn only_users_who_share_the_keys_use_a_lease() {
+    let dir = TestDir::new("lease-sharers");
+    let member = Member::with_ca(&dir, "a").started();
+    let issue = |name: &str, flags: &[&str]| member.issue(&dir.path().join(name), name, flags);
+    let owner = issue("owner", &["--prefix=/jobs/", "--prefix=/own/"]);
+    let twin = issue("twin", &["--prefix=/jobs/", "--prefix=/own/"]);
+    let peer = issue("peer", &["--prefix=/jobs/", "--prefix=/peer/"]);
+
+    // Until it has a key, the lease may be meant for /own/.
+    let lease = grant(&member, &owner);
+    for line in ["put /peer/x 1 --lease", "lease revoke"] {
+        assert_denied(Denial::Permission, || {
+            run(&member, &peer, &format!("{line} {lease}"))
+        });
+    }
+
+    run(&member, &twin, &format!("put /jobs/a 1 --lease {lease}"))
+        .expect("it has all of the owner's keys");
+    run(&member, &peer, &format!("put /peer/x 1 --lease {lease}"))
+        .expect("it shares the lease's key");
+
+    // Neither the other user's key nor the loss of an unused prefix stops the owner.
+    member.run_ok(&["app", "update", "owner", "--prefix=/jobs/"]);
+    for line in ["lease keep-alive --once", "lease revoke"] {
+        run(&member, &owner, &format!("{line} {lease}")).expect(line);
+    }
+}
+
+#[test]
+fn owner_neither_holds_nor_deletes_a_key_that_it_has_lost() {
+    let dir = TestDir::new("lease-withdrawn");
+    let mut member = Member::with_ca(&dir, "a").started();
+    let old = member.issue(
+        &dir.path().join("old"),
+        "old",
+        &["--prefix=/jobs/", "--prefix=/old/"],
+    );
+    let new = member.issue(&dir.path().join("new"), "new", &["--prefix=/jobs/"]);
+    let [lost, kept] = ["/jobs/leader", "/old/leader"].map(|key| {
+        let lease = grant(&member, &old);
+        run(&member, &old, &format!("put {key} me --lease {lease}")).expect(key);
+        lease
+    });
+
+    member.run_ok(&["app", "update", "old", "--prefix=/old/"]);
+    member.restart();
+    for line in ["lease keep-alive --once", "lease revoke"] {
+        assert_denied(Denial::Permission, || {
+            run(&member, &old, &format!("{line} {lost}"))
+        });
+    }
+
+    run(&member, &old, &format!("lease keep-alive --once {kept}")).expect("it keeps that prefix");
+    run(&member, &new, &format!("lease revoke {lost}")).expect("the successor need not wait");
 }
 
 #[test]

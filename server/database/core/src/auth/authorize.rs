@@ -147,23 +147,36 @@ impl Authorizer<'_> {
 
     fn check_lease_write(&self, lessor: &Lessor, id: LeaseId) -> Result<(), Error> {
         self.check_leases(lessor.keys(id), |permissions| &permissions.write)
-            .or_else(|_| self.check_lease_owner(lessor, id))
+            .or_else(|_| self.check_lease_owner(lessor, id))?;
+
+        if lessor.is_restricted_to_sharers() && lessor.owner(id) != Some(self.user) {
+            self.check_sharer(lessor, id)?;
+        }
+        Ok(())
+    }
+
+    fn check_lease_revoke(&self, lessor: &Lessor, id: LeaseId) -> Result<(), Error> {
+        self.check_lease_write(lessor, id)?;
+        self.check_sharer(lessor, id)
     }
 
     /// Users who may write the same keys are parts of one application, such as the API servers of Kubernetes or the nodes
-    /// of Patroni, and clean up each other's leases. A lease whose owner was deleted has etcd's rules.
-    fn check_lease_revoke(&self, lessor: &Lessor, id: LeaseId) -> Result<(), Error> {
-        self.check_lease_write(lessor, id)?;
-
+    /// of Patroni, and use and clean up each other's leases. A lease whose owner was deleted has etcd's rules.
+    fn check_sharer(&self, lessor: &Lessor, id: LeaseId) -> Result<(), Error> {
         let name = lessor.owner(id);
         let Some(owner) = name.and_then(|name| self.store.user_permissions(name)) else {
             return Ok(());
         };
+
+        // Until a lease has a key, it may be meant for any that its owner may write.
+        let is_unused = lessor.keys(id).is_some_and(LeaseKeys::is_empty);
+        let needs_all_keys = is_unused && lessor.is_restricted_to_sharers();
         self.check_keys(|own| {
-            let shares_keys = if owner.root {
-                !own.write.is_empty()
-            } else {
-                own.write.overlaps(&owner.write)
+            let shares_keys = match (owner.root, needs_all_keys) {
+                (true, true) => own.write.covers(Interval::FromKey(&[0])),
+                (true, false) => !own.write.is_empty(),
+                (false, true) => !owner.write.is_empty() && own.write.includes(&owner.write),
+                (false, false) => own.write.overlaps(&owner.write),
             };
             name == Some(self.user) || shares_keys
         })

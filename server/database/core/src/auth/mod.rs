@@ -21,5 +21,5 @@ pub use apply::{AuthApplyResult, AuthEvent};
 pub use auth_info::AuthInfo;
 pub use required_permissions::RequiredPermission;
 pub use reserved_roles::{DECLARED_ROLE_PREFIX, OBSERVER_ROLE, declared_role};
-pub use store::{AuthStore, ROOT_ROLE, ROOT_USER};
+pub use store::{AuthStore, DISABLED_PASSWORD, ROOT_ROLE, ROOT_USER};
 pub use writers::Writer;

@@ -22,9 +22,10 @@ pub enum RequiredPermission<'a> {
     Write(Interval<'a>),
     /// Read access to all keys attached to a lease.
     LeaseRead(LeaseId),
-    /// The ownership of a lease, or write access to all of its keys.
+    /// The ownership of a lease, or write access to all of its keys. From feature level 5 on, the same as `LeaseRevoke`.
     LeaseWrite(LeaseId),
-    /// Like `LeaseWrite`. If another user owns the lease, also write access to some key that this owner may write.
+    /// Like `LeaseWrite`. If another user owns the lease, also write access to some key that this owner may write. From
+    /// feature level 5 on, a lease without keys requires that for all such keys.
     LeaseRevoke(LeaseId),
     /// The ownership of a lease.
     LeaseOwner(LeaseId),

@@ -34,6 +34,9 @@ struct UserEntry {
     permissions: UserPermissions,
 }
 
+/// A hash that no password matches. Unlike a user without a password, its user can get a login link.
+pub const DISABLED_PASSWORD: Bytes = Bytes::from_static(b"!");
+
 /// Effective permissions of a user.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct UserPermissions {
@@ -170,6 +173,15 @@ impl AuthStore {
     pub fn is_root(&self, user: &str) -> bool {
         self.user_permissions(user)
             .is_some_and(|permissions| permissions.root)
+    }
+
+    pub(crate) fn may_write(&self, user: &str, key: &[u8]) -> bool {
+        self.user_permissions(user)
+            .is_some_and(|permissions| permissions.root || permissions.write.contains(key))
+    }
+
+    pub(crate) fn has_same_permissions(&self, other: &Self, user: &str) -> bool {
+        self.user_permissions(user) == other.user_permissions(user)
     }
 
     /// Returns the names of the users whose roles deny access to some keys.

@@ -1,10 +1,11 @@
 //! Join tokens. A token is bound to the first key that redeems it, and that key can retry until the token expires.
 
 use bytes::Bytes;
-use kvorum_proto::kvorumpb::{JoinToken, TokenRedeem, TokenRedeemed, TokenRole};
+use kvorum_proto::kvorumpb::{JoinToken, Requester, TokenRedeem, TokenRedeemed, TokenRole};
 
 use super::persistence::CaTableKey;
 use super::{CaError, CaState};
+use crate::backend::MetadataWrite;
 
 /// Maximum lifetime of a token, in seconds.
 pub const TOKEN_LIFETIME_MAX_S: i64 = 24 * 3600;
@@ -55,6 +56,7 @@ impl CaState {
             created_unix_s: now_unix_s,
             key_sha256: Bytes::new(),
             used_unix_s: 0,
+            requester: None,
             ..requested.clone()
         };
         self.writes.push(CaTableKey::Token(&token.id).put(&token));
@@ -63,10 +65,30 @@ impl CaState {
     }
 
     pub(super) fn revoke_token(&mut self, id: &str) -> Result<(), CaError> {
-        let removed = self.tokens.remove(id);
-        removed.ok_or(CaError::TokenUnknown)?;
-        self.writes.push(CaTableKey::Token(id).delete());
+        if !self.tokens.contains_key(id) {
+            return Err(CaError::TokenUnknown);
+        }
+
+        let deletion = self.delete_token(id);
+        self.writes.push(deletion);
         Ok(())
+    }
+
+    /// Deletes a token, and returns the metadata write to persist.
+    pub(crate) fn delete_token(&mut self, id: &str) -> MetadataWrite {
+        self.tokens.remove(id);
+        CaTableKey::Token(id).delete()
+    }
+
+    /// Records who has requested a token, and returns the metadata write to persist.
+    pub(crate) fn set_token_requester(
+        &mut self,
+        id: &str,
+        requester: &Requester,
+    ) -> Option<MetadataWrite> {
+        let token = self.tokens.get_mut(id)?;
+        token.requester = Some(Box::new(requester.clone()));
+        Some(CaTableKey::Token(id).put(token))
     }
 
     /// Binds a token to the first key that redeems it. Fails if the token is unknown, expired, already used for another

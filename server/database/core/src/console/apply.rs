@@ -2,7 +2,8 @@
 
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{
-    AuditEvent, ConsoleOp, LoginFailed, PasswordChange, SessionEnd, SessionKey, console_op::Op,
+    AuditEvent, ConsoleOp, LoginFailed, PasswordChange, Requester, SessionEnd, SessionKey,
+    SetupLink, console_op::Op,
 };
 
 use super::persistence::ConsoleTxn;
@@ -54,13 +55,49 @@ impl ConsoleStore {
     /// Deletes all setup links.
     pub(crate) fn remove_links(&mut self, auth: &AuthStore, writes: &mut Vec<MetadataWrite>) {
         let digests: Vec<_> = self.links.keys().cloned().collect();
-        let mut txn = ConsoleTxn {
+        for digest in digests {
+            self.delete_link(&digest, auth, writes);
+        }
+    }
+
+    pub(crate) fn delete_link(
+        &mut self,
+        digest: &[u8],
+        auth: &AuthStore,
+        writes: &mut Vec<MetadataWrite>,
+    ) {
+        self.without_events(auth, writes).remove_link(digest);
+    }
+
+    /// Records who has requested a setup link.
+    pub(crate) fn set_link_requester(
+        &mut self,
+        digest: &[u8],
+        requester: &Requester,
+        auth: &AuthStore,
+        writes: &mut Vec<MetadataWrite>,
+    ) {
+        if let Some(link) = self.links.get(digest) {
+            let link = SetupLink {
+                requester: Some(Box::new(requester.clone())),
+                ..SetupLink::clone(link)
+            };
+            self.without_events(auth, writes).put_link(link);
+        }
+    }
+
+    /// Begins a change that records no event, and so needs no time.
+    fn without_events<'a>(
+        &'a mut self,
+        auth: &'a AuthStore,
+        writes: &'a mut Vec<MetadataWrite>,
+    ) -> ConsoleTxn<'a> {
+        ConsoleTxn {
             console_store: self,
             writes,
             auth,
             now_ms: 0,
-        };
-        digests.iter().for_each(|digest| txn.remove_link(digest));
+        }
     }
 }
 

@@ -81,6 +81,7 @@ impl ConsoleTxn<'_> {
             first_run: create.first_run,
             user: create.user.clone(),
             key_binding: create.key_binding.clone(),
+            requester: None,
         });
         self.push_event(AuditEvent {
             actor: create.by.clone(),

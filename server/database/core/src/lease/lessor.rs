@@ -130,6 +130,8 @@ pub struct Lessor {
     /// True from feature level 4 on. Below it, a restored lease can name an owner, but all members must treat it as those
     /// do that know no owners.
     has_owners: bool,
+    /// True from feature level 5 on: besides its owner, only users who share the owner's keys may use a lease.
+    is_restricted_to_sharers: bool,
     /// One copy of each owner's name, which all of its leases share.
     owner_names: BTreeSet<Arc<str>>,
 }
@@ -178,6 +180,17 @@ impl Lessor {
         self.has_owners = true;
     }
 
+    /// Makes the rule of [`is_restricted_to_sharers`](Self::is_restricted_to_sharers) take effect.
+    pub fn restrict_to_sharers(&mut self) {
+        self.is_restricted_to_sharers = true;
+    }
+
+    /// Returns `true` if, besides its owner, only users who share the owner's keys may use a lease.
+    #[must_use]
+    pub fn is_restricted_to_sharers(&self) -> bool {
+        self.is_restricted_to_sharers
+    }
+
     /// Returns the name of the user who granted a lease under the cluster CA.
     #[must_use]
     pub fn owner(&self, id: LeaseId) -> Option<&str> {
@@ -198,9 +211,32 @@ impl Lessor {
             return Vec::new();
         }
 
+        self.disown_if(user, |_| true)
+    }
+
+    /// Returns at least the names of all owners.
+    pub(crate) fn owner_names(&self) -> Vec<Arc<str>> {
+        self.owner_names.iter().cloned().collect()
+    }
+
+    /// Like [`disown`](Self::disown), for the leases of `user` that have a matching key.
+    pub(crate) fn disown_leases_with(
+        &mut self,
+        user: &str,
+        matches: impl Fn(&[u8]) -> bool,
+    ) -> Vec<MetadataWrite> {
+        self.disown_if(user, |keys| keys.iter().any(|key| matches(key)))
+    }
+
+    fn disown_if(
+        &mut self,
+        user: &str,
+        is_affected: impl Fn(&LeaseKeys) -> bool,
+    ) -> Vec<MetadataWrite> {
         let mut writes = Vec::new();
         for (id, lease) in &mut self.leases {
-            if lease.owner.take_if(|owner| **owner == *user).is_some() {
+            if lease.owner.as_deref() == Some(user) && is_affected(&lease.keys) {
+                lease.owner = None;
                 writes.push(lease.to_metadata_write(*id));
             }
         }

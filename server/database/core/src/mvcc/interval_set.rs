@@ -138,6 +138,16 @@ impl IntervalSet {
         }
     }
 
+    /// Returns `true` if the set has every key of `other`.
+    pub(crate) fn includes(&self, other: &Self) -> bool {
+        other.0.iter().all(|interval| {
+            self.covers(match &interval.end {
+                Some(end) => Interval::Range(&interval.begin, end),
+                None => Interval::FromKey(&interval.begin),
+            })
+        })
+    }
+
     /// Returns `true` if the set covers all keys of a sorted collection. `first_from` returns the collection's first key
     /// at or after its argument.
     ///

@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kvorum_core::auth::AuthStore;
+use kvorum_core::auth::{AuthStore, DISABLED_PASSWORD};
 use kvorum_core::backend::MetadataWrite;
 use kvorum_core::console::ConsoleStore;
 use kvorum_member::{Record, SITE_RECORD, SiteState};
 use kvorum_types::Timestamp;
 use prost::Message;
 
-use super::users::{DISABLED_PASSWORD, name_of, withhold};
+use super::users::{name_of, withhold};
 use crate::format::{Entry, decode_rows, encode_rows};
 
 pub(crate) const WAY_BACK_RECORD: Record<StoredWayBack> = Record::protobuf("way-back");

@@ -1,6 +1,6 @@
 //! Describes the access that one state has and another lacks.
 
-use kvorum_core::auth::{AuthStore, ROOT_USER};
+use kvorum_core::auth::{AuthStore, DISABLED_PASSWORD, ROOT_USER};
 use kvorum_core::ca::{CaState, self_issuer};
 use kvorum_proto::authpb::Permission;
 use kvorum_proto::authpb::permission::Type;
@@ -9,7 +9,7 @@ use kvorum_proto::{AuditOperation, prefix_range_end};
 use kvorum_types::shell_quote;
 
 use super::rights::{self, has_root_role};
-use super::users::{DISABLED_PASSWORD, name_of};
+use super::users::name_of;
 
 /// Access that a way back withholds or reinstates.
 #[derive(Clone, Debug, PartialEq, Eq)]

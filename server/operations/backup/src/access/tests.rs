@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_core::auth::{AuthInfo, AuthStore, ROOT_ROLE, RequiredPermission};
+use kvorum_core::auth::{AuthInfo, AuthStore, DISABLED_PASSWORD, ROOT_ROLE, RequiredPermission};
 use kvorum_core::ca::CaState;
 use kvorum_core::membership::ClusterMembership;
 use kvorum_core::mvcc::interval::Interval;
@@ -18,7 +18,6 @@ use kvorum_proto::kvorumpb::{
 use kvorum_test_support::{Rng, seeds};
 use kvorum_types::Timestamp;
 
-use super::users::DISABLED_PASSWORD;
 use super::*;
 
 const USERS: [&str; 3] = ["ada", "shop", "till"];

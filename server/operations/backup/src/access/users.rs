@@ -1,13 +1,11 @@
 //! Takes from users and roles what a later state has ended.
 
 use bytes::Bytes;
-use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
+use kvorum_core::auth::{AuthStore, DISABLED_PASSWORD, ROOT_ROLE, ROOT_USER};
 use kvorum_proto::authpb::{Role, User};
 
 use super::rights::{self, has_root_role};
 
-/// A hash that no password matches. Unlike a user without a password, its user can get a login link.
-pub(super) const DISABLED_PASSWORD: Bytes = Bytes::from_static(b"!");
 /// Start of the name of a role with the rights that a user has in both states, but through different roles.
 const KEPT_ROLE_PREFIX: &str = "restored/";
 

@@ -3,6 +3,8 @@
 //! Applying an entry cannot fail. A rejected command has an error as its result; only a failure to read the state store
 //! is fatal.
 
+mod dependent_access;
+
 use std::sync::Arc;
 
 use kvorum_proto::etcdserverpb as pb;
@@ -243,8 +245,13 @@ impl StateMachine {
                         store.set_stamp(context.unix_ms, user, cause);
                     }
 
+                    let users = self.users_before(op);
                     let result =
                         self.apply_op(store, context, op, command.caller.as_ref(), &mut effects);
+                    if let Some(users) = users.filter(|_| result.is_ok()) {
+                        self.update_dependent_access(store, command, &users);
+                    }
+
                     // As in etcd, a put that exceeds the quota is applied, but the client receives an error. This keeps
                     // members with different quotas from diverging.
                     result
@@ -423,6 +430,9 @@ impl StateMachine {
             self.lessor.enable_owners();
             Arc::make_mut(&mut self.console).enable_eviction_by_subject();
         }
+        if self.feature_level.level >= FeatureLevel::V0_7 {
+            self.lessor.restrict_to_sharers();
+        }
     }
 
     fn publish(
@@ -585,6 +595,8 @@ impl StateMachine {
         writes
             .into_iter()
             .for_each(|write| store.add_metadata_write(write));
+        // The administrator key of a removed member is revoked.
+        self.end_requested_access(store);
         // In the same entry, so that no crash leaves a replacement unrecorded.
         if let Some(audit) = formation::audit_op(change, &before) {
             self.change_console(store, &audit, &mut CommandEffects::default());

@@ -1,0 +1,111 @@
+//! Access that rests on other access ends with it, in the same entry. This applies from feature level 5 on.
+//!
+//! - A login link and an unused token end when the credentials with which they were requested are no longer accepted.
+//! - A user stops owning a lease when it loses the permission to write one of the lease's keys. The lease then has etcd's rules,
+//!   under which that user can neither renew nor revoke it. A key that the owner never could write has no such effect.
+
+use std::sync::Arc;
+
+use kvorum_proto::kvorumpb::command::Op;
+use kvorum_proto::kvorumpb::{Command, Requester, ca_op, console_op};
+
+use super::StateMachine;
+use crate::auth::AuthStore;
+use crate::backend::MetadataWrite;
+use crate::feature_level::FeatureLevel;
+use crate::mvcc::MvccStore;
+use crate::requester::check_requester;
+
+impl StateMachine {
+    /// Returns the users before a command, if the command can grant or end access.
+    pub(super) fn users_before(&self, op: &Op) -> Option<Arc<AuthStore>> {
+        let concerns_access = matches!(op, Op::Auth(_) | Op::Ca(_) | Op::Console(_));
+        (concerns_access && self.feature_level.level >= FeatureLevel::V0_7)
+            .then(|| Arc::clone(&self.auth))
+    }
+
+    /// Completes a command for which [`users_before`](Self::users_before) has returned `before`.
+    pub(super) fn update_dependent_access(
+        &mut self,
+        store: &mut MvccStore,
+        command: &Command,
+        before: &Arc<AuthStore>,
+    ) {
+        let mut writes = Vec::new();
+        if let Some((op, requester)) = command.op.as_ref().zip(command.requester.as_deref()) {
+            self.record_requester(op, requester, &mut writes);
+        }
+        if !Arc::ptr_eq(before, &self.auth) {
+            self.disown_leases(before, &mut writes);
+        }
+
+        writes
+            .into_iter()
+            .for_each(|write| store.add_metadata_write(write));
+        self.end_requested_access(store);
+    }
+
+    /// Deletes the links and the unused tokens whose requester has lost its access. Below level 5, none has a requester.
+    pub(super) fn end_requested_access(&mut self, store: &mut MvccStore) {
+        let has_ended = |requester: Option<&Requester>| {
+            requester
+                .is_some_and(|requester| check_requester(requester, &self.ca, &self.auth).is_err())
+        };
+
+        let links = self.console.links();
+        let links = links.filter(|link| has_ended(link.requester.as_deref()));
+        let links = Vec::from_iter(links.map(|link| link.digest.clone()));
+
+        let unused = self
+            .ca
+            .tokens
+            .values()
+            .filter(|token| token.key_sha256.is_empty());
+        let tokens = unused.filter(|token| has_ended(token.requester.as_deref()));
+        let tokens = Vec::from_iter(tokens.map(|token| token.id.clone()));
+
+        let mut writes = Vec::new();
+        for digest in links {
+            Arc::make_mut(&mut self.console).delete_link(&digest, &self.auth, &mut writes);
+        }
+        for id in tokens {
+            writes.push(Arc::make_mut(&mut self.ca).delete_token(&id));
+        }
+        writes
+            .into_iter()
+            .for_each(|write| store.add_metadata_write(write));
+    }
+
+    fn record_requester(
+        &mut self,
+        op: &Op,
+        requester: &Requester,
+        writes: &mut Vec<MetadataWrite>,
+    ) {
+        match op {
+            Op::Ca(change) => {
+                if let Some(ca_op::Op::TokenCreate(token)) = &change.op {
+                    let ca = Arc::make_mut(&mut self.ca);
+                    writes.extend(ca.set_token_requester(&token.id, requester));
+                }
+            }
+            Op::Console(change) => {
+                if let Some(console_op::Op::LinkCreate(link)) = &change.op {
+                    let console = Arc::make_mut(&mut self.console);
+                    console.set_link_requester(&link.code, requester, &self.auth, writes);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn disown_leases(&mut self, before: &AuthStore, writes: &mut Vec<MetadataWrite>) {
+        let mut owners = self.lessor.owner_names();
+        owners.retain(|owner| !self.auth.has_same_permissions(before, owner));
+        for owner in owners {
+            let is_lost =
+                |key: &[u8]| before.may_write(&owner, key) && !self.auth.may_write(&owner, key);
+            writes.extend(self.lessor.disown_leases_with(&owner, is_lost));
+        }
+    }
+}
