@@ -190,6 +190,8 @@ fn setup_login_crash_and_reset() {
     let reset = create_link(&server, &json!({"end_sessions": true}));
     let link = reset.body["url"].as_str().expect("a link");
     assert_eq!(after.get("/admin/v1/overview").status, 401);
+    let leaked = json!({"user": "root", "password": PASSWORD});
+    assert_eq!(after.post("/admin/v1/login", &leaked).status, 401);
 
     let earlier = code_of(earlier.body["url"].as_str().expect("a link"));
     let setup = json!({"code": earlier, "password": "zehn graue Anker"});

@@ -29,7 +29,7 @@ pub(crate) enum AdminCommand {
         #[command(flatten)]
         cluster: EndpointArgs,
     },
-    /// Revoke all console sessions and print a link to reset the root password
+    /// Revoke all console sessions and the root password, and print a link to set a new one
     Reset {
         #[command(flatten)]
         json: JsonFlag,

@@ -12,7 +12,7 @@ pub struct CreateSetupLinkRequest {
     /// User whose password the link sets. The default is `root` or, for a declared user, that user, whose link sets none.
     #[serde(default)]
     pub user: Option<String>,
-    /// Ends all console sessions first.
+    /// First ends all console sessions and links, and disables the user's password.
     #[serde(default)]
     pub end_sessions: bool,
 }

@@ -4,15 +4,16 @@
 use std::collections::BTreeSet;
 
 use kvorum_admin_api::{CreateSetupLinkRequest, Secret, SetupLink};
-use kvorum_core::auth::ROOT_USER;
+use kvorum_core::auth::{DISABLED_PASSWORD, ROOT_USER};
 use kvorum_core::ca::CaError;
 use kvorum_member::console_tables::{self, ConsoleRequestError};
 use kvorum_member::{AdminError, Error, MemberHandle};
-use kvorum_proto::kvorumpb::PresentedKey;
+use kvorum_proto::AuditOperation;
+use kvorum_proto::kvorumpb::{PresentedKey, UserPassword, auth_op};
 
-use crate::audit::Actor;
+use crate::audit::{Actor, AuditRecord};
 use crate::context::Admin;
-use crate::session_epoch;
+use crate::{session_epoch, users};
 
 /// Creates a link to this member's console.
 ///
@@ -32,17 +33,7 @@ pub async fn create(
     }
 
     if request.end_sessions {
-        let ended = admin.member.end_console_sessions(&actor.name).await;
-        ended.map_err(|error| {
-            AdminError::unavailable(format!("failed to invalidate sessions: {error}"))
-        })?;
-
-        // An earlier link would open a session, and replace the password that the new link sets.
-        let console = admin.member.console();
-        let users: BTreeSet<String> = console.links().map(|link| link.user.clone()).collect();
-        for user in users {
-            session_epoch::end_links(&admin.member, &user).await?;
-        }
+        end_logins(&admin.member, actor, user).await?;
     }
 
     // The page of the first administrator's link also sets up the cluster, and that link ends once there is one.
@@ -51,6 +42,52 @@ pub async fn create(
         && !admin.member.auth().store().has_administrator();
     let created = new_link(&admin.member, console_url, first_run, user, &actor.name).await;
     created.map_err(|error| api_error(user, error))
+}
+
+/// Ends all sessions and links, and the password of `user`, any of which may have leaked.
+async fn end_logins(member: &MemberHandle, actor: &Actor, user: &str) -> Result<(), AdminError> {
+    let ended = member.end_console_sessions(&actor.name).await;
+    ended.map_err(|error| {
+        AdminError::unavailable(format!("failed to invalidate sessions: {error}"))
+    })?;
+
+    // An earlier link would open a session, and replace the password that the new link sets.
+    let linked: BTreeSet<String> = member
+        .console()
+        .links()
+        .map(|link| link.user.clone())
+        .collect();
+    for user in linked {
+        session_epoch::end_links(member, &user).await?;
+    }
+
+    // This comes last. It also ends the sessions that were opened meanwhile, and a password that an earlier link has set.
+    disable_password(member, actor, user).await
+}
+
+async fn disable_password(
+    member: &MemberHandle,
+    actor: &Actor,
+    user: &str,
+) -> Result<(), AdminError> {
+    let store = member.auth().store();
+    if store.user(user).is_none_or(|user| user.password.is_empty()) {
+        return Ok(());
+    }
+
+    let change = auth_op::Op::UserChangePassword(UserPassword {
+        name: user.to_owned(),
+        password_hash: DISABLED_PASSWORD,
+    });
+    let changed = member.auth().change(&actor.auth_info, change).await;
+    let result = changed.map(drop).map_err(users::api_error);
+
+    let attempt = AuditRecord {
+        operation: AuditOperation::PasswordChanged,
+        detail: format!("{user}: disabled by a reset"),
+    };
+    actor.record(member, attempt, &result).await;
+    result
 }
 
 /// Creates a link that signs in the declared user who has presented `key`.
