@@ -56,6 +56,7 @@ mod generated {
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
+use std::net::IpAddr;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -64,6 +65,7 @@ use std::time::{Duration, Instant};
 
 use kvorum_core::MemberId;
 use kvorum_core::feature_level::FeatureLevel;
+use kvorum_core::membership::PeerUrl;
 use kvorum_core::replica::{PeerBuild, PeerChannel};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
@@ -298,6 +300,20 @@ impl Peers {
     /// Returns the declared hosts and their secret.
     pub fn formation(&self) -> Option<Arc<FormationOptions>> {
         self.state.tls.formation()
+    }
+
+    /// Returns the addresses of a URL's host: those that it resolves to now, and the one at which a peer was last reached there.
+    pub async fn addresses_of(&self, url: &PeerUrl) -> Vec<IpAddr> {
+        let resolved = host_names::look_up(url, self.state.lookup_timeout()).await;
+        let last = self.state.host_names.last_address(url);
+
+        let addresses = resolved
+            .into_iter()
+            .flatten()
+            .chain(last.map(|last| last.address));
+        addresses
+            .map(|address| address.ip().to_canonical())
+            .collect()
     }
 
     /// Returns an error message for each host name of a peer that does not resolve.

@@ -1,6 +1,7 @@
 //! Lists all that has access to the cluster, and marks what the thief may have created.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use data_encoding::HEXLOWER;
 use kvorum_admin_api::ErrorCode;
@@ -35,6 +36,8 @@ const VALUE_CHARS_MAX: usize = 400;
 struct StolenHost {
     name: String,
     id: u64,
+    /// Empty if the member has been removed.
+    addresses: Vec<IpAddr>,
 }
 
 /// Returns the review for the member with this name or ID. Changes from `since` on are marked.
@@ -55,10 +58,14 @@ pub async fn review(
     }
 
     let members = handle.members();
-    let stolen = find_host(&ca, &members, member)?;
+    let mut stolen = find_host(&ca, &members, member)?;
     if stolen.id == handle.identity().member_id.0 {
         let message = "a member cannot lock out its own host: use another member";
         return Err(AdminError::conflict(message));
+    }
+
+    if let Some(member) = members.iter().find(|member| member.id == stolen.id) {
+        stolen.addresses = handle.ca().addresses_of(member).await;
     }
 
     let console = handle.console();
@@ -167,6 +174,7 @@ fn find_host(ca: &CaState, members: &[Member], name_or_id: &str) -> Result<Stole
             name
         },
         id,
+        addresses: Vec::new(),
     })
 }
 
@@ -224,12 +232,21 @@ fn key_item(
         key.kind() == CertificateKind::Admin || key.user == ROOT_USER || auth.is_root(&key.user);
     let remaining =
         |id: MemberId| id.0 != stolen.id && members.iter().any(|member| member.id == id.0);
-    let is_from_stolen = was_on_host(key, &stolen.name, remaining)
+    // A record lacks its host if the member's name did not resolve then, or if an earlier release has written it.
+    let is_from_its_address = key.hosts.is_empty()
+        && key
+            .address
+            .parse()
+            .is_ok_and(|address| stolen.addresses.contains(&address));
+    let is_from_stolen = is_from_its_address
+        || was_on_host(key, &stolen.name, remaining)
         || key.hosts.iter().any(|host| host.member_id == stolen.id);
     let is_managed = key.renewal() == KeyRenewal::Managed;
     let group = match (is_administrator, is_managed) {
         _ if is_lost_with(key, MemberId(stolen.id), remaining) => AccessGroup::Stolen,
-        (true, false) if may_be_stolen(key, remaining) => AccessGroup::ExposedAdministrator,
+        (true, false) if is_from_its_address || may_be_stolen(key, remaining) => {
+            AccessGroup::ExposedAdministrator
+        }
         (false, false) if is_from_stolen => AccessGroup::ExposedApplication,
         (true, _) => AccessGroup::Administrator,
         (false, _) => AccessGroup::Other,

@@ -320,7 +320,7 @@ impl CaHandle<'_> {
             user: request.user.clone(),
             issued_by: Some(by),
             renewal: renewal.into(),
-            ..self.key_from(origin)
+            ..self.key_from(origin).await
         };
 
         let order = ClientCertificateOrder {

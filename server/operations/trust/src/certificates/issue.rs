@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use kvorum_core::ca::{APPLICATION_LIFETIME_S, CaError, CaState, RenewalError};
 use kvorum_core::membership::PeerUrl;
 use kvorum_member::MemberHandle;
@@ -87,16 +88,6 @@ pub(crate) fn record_op(chain: &CertificateChain, key: ClientKey, renews: Bytes)
     })
 }
 
-/// Returns `true` if one of the member's URLs has this IP address.
-fn advertises(member: &pb::Member, address: IpAddr) -> bool {
-    let mut urls = member
-        .peer_urls
-        .iter()
-        .chain(&member.client_urls)
-        .filter_map(|url| PeerUrl::parse(url).ok());
-    urls.any(|url| url.host.parse() == Ok(address))
-}
-
 /// Writes an audit event for a change that has taken effect, and so stands if that fails.
 pub(crate) async fn audit(handle: &MemberHandle, event: AuditEvent) {
     let AuditEvent {
@@ -117,8 +108,20 @@ impl CaHandle<'_> {
         }
     }
 
+    /// Returns the addresses of a member's host, whether its URLs have them or a host name.
+    pub async fn addresses_of(self, member: &pb::Member) -> Vec<IpAddr> {
+        let urls = member.peer_urls.iter().chain(&member.client_urls);
+        let urls = Vec::from_iter(urls.filter_map(|url| PeerUrl::parse(url).ok()));
+
+        let mut lookups = Vec::new();
+        for url in &urls {
+            lookups.push(self.handle.transport().addresses_of(url));
+        }
+        join_all(lookups).await.concat()
+    }
+
     /// Returns a record that has only the origin of a key.
-    pub(crate) fn key_from(self, origin: KeyOrigin) -> ClientKey {
+    pub(crate) async fn key_from(self, origin: KeyOrigin) -> ClientKey {
         let own = self.handle.identity();
         let host = |member_id, member_name| KeyHost {
             member_name,
@@ -133,8 +136,16 @@ impl CaHandle<'_> {
 
         // Members that share a host also share its address. This member then stands for all of them.
         let address = address.to_canonical();
-        let members = self.handle.members().into_iter();
-        let at_address = members.filter(|member| advertises(member, address));
+        let members = self.handle.members();
+        let mut lookups = Vec::new();
+        for member in &members {
+            lookups.push(self.addresses_of(member));
+        }
+        let addresses = join_all(lookups).await;
+
+        let at_address = members.into_iter().zip(addresses);
+        let at_address =
+            at_address.filter_map(|(member, known)| known.contains(&address).then_some(member));
         let member = at_address.max_by_key(|member| member.id == own.member_id.0);
         ClientKey {
             hosts: Vec::from_iter(member.map(|member| host(member.id, member.name))),

@@ -65,7 +65,7 @@ async fn renew(
             key: ClientKey {
                 kind: old.kind,
                 user: old.user.clone(),
-                ..handle.ca().key_from(origin)
+                ..handle.ca().key_from(origin).await
             },
             renews: old.sha256.clone(),
         };

@@ -409,7 +409,7 @@ async fn sign(
             user: token.name.clone(),
             issued_by: Some(IssuedBy::Token(token.id.clone())),
             renewal: KeyRenewal::Timer.into(),
-            ..handle.ca().key_from(origin)
+            ..handle.ca().key_from(origin).await
         };
 
         let order = ClientCertificateOrder {
