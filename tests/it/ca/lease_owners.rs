@@ -1,4 +1,5 @@
-//! The owner of a lease, through restarts, restores and changes of its permissions. The rules are tested in `core` and against the simulator's model.
+//! The owner of a lease, through restarts, restores and changes of its permissions. The rules of feature level 4 are
+//! also tested in `core` and against the simulator's model.
 
 use std::fs;
 
@@ -87,6 +88,12 @@ fn only_users_who_share_the_keys_use_a_lease() {
     let owner = issue("owner", &["--prefix=/jobs/", "--prefix=/own/"]);
     let twin = issue("twin", &["--prefix=/jobs/", "--prefix=/own/"]);
     let peer = issue("peer", &["--prefix=/jobs/", "--prefix=/peer/"]);
+
+    // Every application overlaps with one that has all keys.
+    let kubernetes = issue("kubernetes", &["--all-keys"]);
+    let revoke = format!("lease revoke {}", grant(&member, &kubernetes));
+    assert_denied(Denial::Permission, || run(&member, &peer, &revoke));
+    run(&member, &issue("second", &["--all-keys"]), &revoke).expect("it has the same keys");
 
     // Until it has a key, the lease may be meant for /own/.
     let lease = grant(&member, &owner);

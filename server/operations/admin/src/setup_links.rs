@@ -46,6 +46,10 @@ pub async fn create(
 
 /// Ends all sessions and links, and the password of `user`, any of which may have leaked.
 async fn end_logins(member: &MemberHandle, actor: &Actor, user: &str) -> Result<(), AdminError> {
+    // First, so that the password can request no further link.
+    member.read_barrier().await?;
+    disable_password(member, actor, user).await?;
+
     let ended = member.end_console_sessions(&actor.name).await;
     ended.map_err(|error| {
         AdminError::unavailable(format!("failed to invalidate sessions: {error}"))
@@ -61,7 +65,7 @@ async fn end_logins(member: &MemberHandle, actor: &Actor, user: &str) -> Result<
         session_epoch::end_links(member, &user).await?;
     }
 
-    // This comes last. It also ends the sessions that were opened meanwhile, and a password that an earlier link has set.
+    // An earlier link may have set a password meanwhile.
     disable_password(member, actor, user).await
 }
 
@@ -71,7 +75,8 @@ async fn disable_password(
     user: &str,
 ) -> Result<(), AdminError> {
     let store = member.auth().store();
-    if store.user(user).is_none_or(|user| user.password.is_empty()) {
+    let password = store.user(user).map(|user| &user.password);
+    if password.is_none_or(|hash| hash.is_empty() || *hash == DISABLED_PASSWORD) {
         return Ok(());
     }
 

@@ -1,6 +1,7 @@
 //! Access that rests on other access ends with it, in the same entry. This applies from feature level 5 on.
 //!
-//! - A login link and an unused token end when the credentials with which they were requested are no longer accepted.
+//! - A login link and an unused token end when the credentials with which they were requested are no longer accepted, or the
+//!   password among them is replaced.
 //! - A user stops owning a lease when it loses the permission to write one of the lease's keys. The lease then has etcd's rules,
 //!   under which that user can neither renew nor revoke it. A key that the owner never could write has no such effect.
 
@@ -42,14 +43,17 @@ impl StateMachine {
         writes
             .into_iter()
             .for_each(|write| store.add_metadata_write(write));
-        self.end_requested_access(store);
+        self.end_requested_access(store, before);
     }
 
     /// Deletes the links and the unused tokens whose requester has lost its access. Below level 5, none has a requester.
-    pub(super) fn end_requested_access(&mut self, store: &mut MvccStore) {
+    /// `before` has the users before the current entry.
+    pub(super) fn end_requested_access(&mut self, store: &mut MvccStore, before: &AuthStore) {
         let has_ended = |requester: Option<&Requester>| {
-            requester
-                .is_some_and(|requester| check_requester(requester, &self.ca, &self.auth).is_err())
+            requester.is_some_and(|requester| {
+                check_requester(requester, &self.ca, &self.auth).is_err()
+                    || has_lost_password(requester, before, &self.auth)
+            })
         };
 
         let links = self.console.links();
@@ -108,4 +112,11 @@ impl StateMachine {
             writes.extend(self.lessor.disown_leases_with(&owner, is_lost));
         }
     }
+}
+
+/// Without a key, a requester has signed in with its password, or with a session or a token that ends with the password.
+fn has_lost_password(requester: &Requester, before: &AuthStore, after: &AuthStore) -> bool {
+    let [before, after] =
+        [before, after].map(|users| users.user(&requester.root_user).map(|user| &user.password));
+    requester.key.is_none() && before != after
 }

@@ -596,7 +596,7 @@ impl StateMachine {
             .into_iter()
             .for_each(|write| store.add_metadata_write(write));
         // The administrator key of a removed member is revoked.
-        self.end_requested_access(store);
+        self.end_requested_access(store, &Arc::clone(&self.auth));
         // In the same entry, so that no crash leaves a replacement unrecorded.
         if let Some(audit) = formation::audit_op(change, &before) {
             self.change_console(store, &audit, &mut CommandEffects::default());

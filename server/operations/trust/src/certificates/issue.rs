@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use kvorum_core::ca::{APPLICATION_LIFETIME_S, CaError, CaState, RenewalError};
 use kvorum_core::membership::PeerUrl;
 use kvorum_member::MemberHandle;
@@ -110,8 +110,21 @@ impl CaHandle<'_> {
 
     /// Returns the addresses of a member's host, whether its URLs have them or a host name.
     pub async fn addresses_of(self, member: &pb::Member) -> Vec<IpAddr> {
-        let urls = member.peer_urls.iter().chain(&member.client_urls);
-        let urls = Vec::from_iter(urls.filter_map(|url| PeerUrl::parse(url).ok()));
+        let (peer, client) = self.resolve_member(member).await;
+        [peer, client].concat()
+    }
+
+    /// Returns the addresses of a member's peer URLs, and those of its client URLs.
+    async fn resolve_member(self, member: &pb::Member) -> (Vec<IpAddr>, Vec<IpAddr>) {
+        join(
+            self.resolve(&member.peer_urls),
+            self.resolve(&member.client_urls),
+        )
+        .await
+    }
+
+    async fn resolve(self, urls: &[String]) -> Vec<IpAddr> {
+        let urls = Vec::from_iter(urls.iter().filter_map(|url| PeerUrl::parse(url).ok()));
 
         let mut lookups = Vec::new();
         for url in &urls {
@@ -120,13 +133,35 @@ impl CaHandle<'_> {
         join_all(lookups).await.concat()
     }
 
-    /// Returns a record that has only the origin of a key.
+    /// Returns the member whose host has this address.
+    async fn host_at(self, address: IpAddr) -> Option<KeyHost> {
+        let members = self.handle.members();
+        let mut lookups = Vec::new();
+        for member in &members {
+            lookups.push(self.resolve_member(member));
+        }
+        let addresses = join_all(lookups).await;
+
+        // A client URL can have a name that all members share, so a peer URL counts more. Members that share a host also share
+        // its address, and this member then stands for all of them.
+        let own = self.own_host();
+        let candidates = members.into_iter().zip(addresses);
+        let best = candidates
+            .filter(|(_, (peer, client))| peer.contains(&address) || client.contains(&address))
+            .max_by_key(|(member, (peer, _))| {
+                (peer.contains(&address), member.id == own.member_id)
+            });
+
+        let found = best.map(|(member, _)| KeyHost {
+            member_name: member.name,
+            member_id: member.id,
+        });
+        // A host's own name often resolves to another loopback address than the one that its requests come from.
+        found.or(address.is_loopback().then_some(own))
+    }
+
+    /// Returns a record that has only the origin of a key. Without a name server, this takes seconds.
     pub(crate) async fn key_from(self, origin: KeyOrigin) -> ClientKey {
-        let own = self.handle.identity();
-        let host = |member_id, member_name| KeyHost {
-            member_name,
-            member_id,
-        };
         let KeyOrigin::Address(address) = origin else {
             return ClientKey {
                 hosts: vec![self.own_host()],
@@ -134,21 +169,9 @@ impl CaHandle<'_> {
             };
         };
 
-        // Members that share a host also share its address. This member then stands for all of them.
         let address = address.to_canonical();
-        let members = self.handle.members();
-        let mut lookups = Vec::new();
-        for member in &members {
-            lookups.push(self.addresses_of(member));
-        }
-        let addresses = join_all(lookups).await;
-
-        let at_address = members.into_iter().zip(addresses);
-        let at_address =
-            at_address.filter_map(|(member, known)| known.contains(&address).then_some(member));
-        let member = at_address.max_by_key(|member| member.id == own.member_id.0);
         ClientKey {
-            hosts: Vec::from_iter(member.map(|member| host(member.id, member.name))),
+            hosts: Vec::from_iter(self.host_at(address).await),
             address: address.to_string(),
             ..ClientKey::default()
         }

@@ -163,6 +163,13 @@ async fn join(
         check_name(&handle.members(), token, &request.name, id)?;
     }
 
+    // Before the redemption, which is the last check of the token.
+    let mut origin = ClientKey::default();
+    if matches!(token.role(), TokenRole::Client | TokenRole::Admin) {
+        let address = KeyOrigin::Address(incoming.from.address.ip());
+        origin = handle.ca().key_from(address).await;
+    }
+
     let redeem = Op::TokenRedeem(TokenRedeem {
         id: request.token_id.clone(),
         key_sha256: key_sha256.to_vec().into(),
@@ -177,7 +184,7 @@ async fn join(
             let joined = add_member(handle, id, &request.peer_urls, role).await;
             let members =
                 joined.map_err(|error| describe_conflict(handle, &request.peer_urls, error))?;
-            sign(handle, incoming, &token, id, members).await
+            sign(handle, incoming, &token, origin, id, members).await
         }
         // Rejoin tokens name an existing member; for client tokens the ID is unused.
         None => {
@@ -185,6 +192,7 @@ async fn join(
                 handle,
                 incoming,
                 &token,
+                origin,
                 MemberId(token.member_id),
                 handle.members(),
             )
@@ -384,6 +392,7 @@ async fn sign(
     handle: &MemberHandle,
     incoming: &IncomingJoin,
     token: &JoinToken,
+    origin: ClientKey,
     id: MemberId,
     members: Vec<pb::Member>,
 ) -> Result<JoinAccepted, CaRequestError> {
@@ -403,13 +412,12 @@ async fn sign(
         _ => None,
     };
     if let Some(kind) = kind {
-        let origin = KeyOrigin::Address(incoming.from.address.ip());
         let key = ClientKey {
             kind: kind.into(),
             user: token.name.clone(),
             issued_by: Some(IssuedBy::Token(token.id.clone())),
             renewal: KeyRenewal::Timer.into(),
-            ..handle.ca().key_from(origin).await
+            ..origin
         };
 
         let order = ClientCertificateOrder {
