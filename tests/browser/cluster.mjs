@@ -38,6 +38,8 @@ export class Cluster {
         advertise: address,
         "listen-console-url": `https://${address}:${CONSOLE_PORT}`,
         "listen-metrics-urls": "none",
+        // As in the Rust harness, so that a busy host causes no election.
+        "election-timeout": "2s",
       };
       const lines = Object.entries({ ...own, ...settings }).map(([key, value]) => `${key} = ${JSON.stringify(value)}`);
       const config = join(this.dir, `${name}.toml`);

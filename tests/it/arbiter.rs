@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::admission;
 use kvorum_tests::cli::{run_cli, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
@@ -13,7 +14,6 @@ use kvorum_tests::proxy::{LinkFaults, MemberIndex};
 use kvorum_tests::until::{until, until_async};
 
 use crate::cluster::latency::LatencyStats;
-use crate::cluster::lock_cluster;
 use crate::support::compare::{get, put};
 
 const ARBITER: MemberIndex = 2;
@@ -123,9 +123,10 @@ fn corrupt_arbiter_replaces_itself_as_arbiter() {
 
 /// Starts two servers and an arbiter. Returns the cluster, the leader, the other server and the arbiter's ID.
 async fn start(name: &str) -> (Cluster, MemberIndex, MemberIndex, u64) {
-    let mut cluster = Cluster::start(name, 2);
+    let mut cluster = Cluster::start_with_default_election_timeout(name, 2);
     let (index, id) = cluster.add_arbiter(0).await;
     assert_eq!(index, ARBITER);
+    cluster.members[ARBITER].use_default_election_timeout();
     cluster.spawn(ARBITER);
 
     // Added without a token, it learns its role from the member list and restarts.
@@ -186,7 +187,6 @@ async fn lose_leader_while_lagging(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
 async fn lagging_server_gets_all_writes_and_leads() {
-    let _lock = lock_cluster().await;
     let (mut cluster, a, b, target_id) = start("arbiter-lag").await;
     let moved = cluster.call(a, pb::MoveLeaderRequest { target_id }).await;
     let error = moved.expect_err("no transfer to an arbiter");
@@ -199,7 +199,7 @@ async fn lagging_server_gets_all_writes_and_leads() {
 #[ignore = "slow tier"]
 async fn distant_arbiter_delays_no_commit_and_fails_over_in_5_s() {
     const ROUND_TRIP: Duration = Duration::from_millis(100);
-    let _lock = lock_cluster().await;
+    admission::wait_for_idle_host();
     let (mut cluster, a, b, _) = start("arbiter-far").await;
     let link = LinkFaults {
         delay: ROUND_TRIP / 2,

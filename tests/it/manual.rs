@@ -17,6 +17,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 
+use kvorum_tests::admission;
 use kvorum_tests::process::{TestDir, kvorum_bin, repo_path};
 use kvorum_tests::reference;
 use kvorum_tests::skip::{can_unshare_or_skip, program_or_skip};
@@ -180,6 +181,9 @@ fn run_script(dir: &Path, page: &str, script: &str, path: &OsStr) -> ExitStatus 
 
     let output = File::create(dir.join("output")).expect("the test directory is writable");
     let stderr = output.try_clone().expect("a file can be duplicated");
+
+    // The largest examples have a cluster of three.
+    let _members = admission::wait_for_members(3);
 
     // All processes in the PID namespace die with its first process.
     Command::new("timeout")

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::admission;
 use crate::cli::{output, succeeded, text};
 use crate::process::{allow_downloads, avoid_metadata_service, lock_tool_dir, repo_path};
 use crate::skip::{NOT_INSTALLED, program_or_skip, skip};
@@ -19,7 +20,8 @@ pub struct BrowserScripts {
 }
 
 impl BrowserScripts {
-    /// Returns `None`, after reporting a skip, if a tool is missing.
+    /// Waits until the test is admitted, so call it before starting a member. Returns `None`, after reporting a skip, if a
+    /// tool is missing.
     #[must_use]
     pub fn install() -> Option<Self> {
         if node_version(&program_or_skip("node")?) < NODE_VERSION_MIN {
@@ -36,6 +38,8 @@ impl BrowserScripts {
             );
             return None;
         }
+
+        admission::wait_for_browser();
 
         // Another test may be running its script from here, so only changed files are written.
         let (dir, _lock) = lock_tool_dir("browser");

@@ -17,11 +17,11 @@ use crate::reference;
 use crate::rpc::{Call, Rpc};
 use crate::until::{POLL_INTERVAL, WAIT_TIMEOUT, within, within_async};
 
-/// A member that does not respond within this time counts as down.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A member that does not report its status within this time counts as down.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Longer than a server's own timeout for a request.
-const ADMIN_TIMEOUT: Duration = Duration::from_secs(15);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The server that [`Cluster::start`] runs: kvorum, or etcd with `KVORUM_TEST_CLUSTER_OF=etcd` to validate a test.
 pub fn server_kind() -> ServerKind {
@@ -109,6 +109,22 @@ impl Cluster {
         let mut cluster = Self::proxied(name, count);
         cluster.flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
         cluster.started()
+    }
+
+    /// Like [`start`](Self::start), for a test that is about elections.
+    pub fn start_with_default_election_timeout(name: &str, count: usize) -> Self {
+        Self::proxied(name, count)
+            .with_default_election_timeout()
+            .started()
+    }
+
+    /// Calls [`Member::use_default_election_timeout`] for the present members.
+    #[must_use = "dropping a cluster kills its members"]
+    pub fn with_default_election_timeout(mut self) -> Self {
+        self.members
+            .iter_mut()
+            .for_each(Member::use_default_election_timeout);
+        self
     }
 
     /// Starts all members at the same time, and waits until they are ready.
@@ -232,7 +248,9 @@ impl Cluster {
 
     fn push_plain(&mut self, member: Member) -> MemberIndex {
         let index = self.members.len();
-        let mut member = member.named(&format!("m{index}"));
+        let mut member = member
+            .named(&format!("m{index}"))
+            .with_long_election_timeout();
         member.listen_for_plain_peers();
         self.members.push(member);
         index
@@ -349,13 +367,13 @@ impl Cluster {
         self.members[index].rpc().await
     }
 
-    /// Calls a member on a new connection, with a short timeout.
+    /// Calls a member on a new connection.
     pub async fn call<Q: Call>(
         &self,
         index: MemberIndex,
         request: Q,
     ) -> Result<Q::Response, Status> {
-        call_on(self.members[index].try_rpc(), request, RESPONSE_TIMEOUT).await
+        call_on(self.members[index].try_rpc(), request, REQUEST_TIMEOUT).await
     }
 
     /// Sends an administrative request, retrying while the cluster is unhealthy or changes its leader.
@@ -365,7 +383,7 @@ impl Cluster {
         request: Q,
     ) -> Q::Response {
         let member = &self.members[through];
-        let attempt = async || call_on(member.try_rpc(), request.clone(), ADMIN_TIMEOUT).await;
+        let attempt = async || call_on(member.try_rpc(), request.clone(), REQUEST_TIMEOUT).await;
         match within_async(WAIT_TIMEOUT, attempt).await {
             Ok(response) => response,
             Err(status) => panic!("{request:?}: {status:?}; {}", self.describe().await),
@@ -374,7 +392,10 @@ impl Cluster {
 
     /// Returns the status of the member, or `None` if it does not respond.
     pub async fn try_status(&self, index: MemberIndex) -> Option<MemberStatus> {
-        let response = self.call(index, pb::StatusRequest {}).await.ok()?;
+        let connecting = self.members[index].try_rpc();
+        let response = call_on(connecting, pb::StatusRequest {}, STATUS_TIMEOUT)
+            .await
+            .ok()?;
         let header = response.header?;
         Some(MemberStatus {
             id: header.member_id,

@@ -7,17 +7,27 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output};
+use std::sync::OnceLock;
+use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::Value;
 
+use crate::admission::Reservation;
 use crate::cli::{Host, TIMEOUT_FLAGS, output, succeeded, token_of};
 use crate::http::{self, Response};
-use crate::process::{Process, READY, TestDir, free_ports, kvorum_bin};
+use crate::process::{Process, READY, TestDir, free_ports, kvorum_bin, memory_bytes};
 use crate::reference;
 use crate::rpc::Rpc;
 use crate::tls::Files;
 use crate::until::{WAIT_TIMEOUT, until};
+
+/// The election timeout of a member that can have peers, unless its test is about elections.
+///
+/// Setting any timeout turns off the failover after 0.4 s of silence, which a busy host triggers. A longer one would slow
+/// the tests down: a cluster's first election and a sole voter's restart each wait for it. The minimum lease TTL is one and
+/// a half times this timeout, and a request times out after twice this timeout and 5 s.
+pub const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The command line that a server is started with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +61,8 @@ pub struct Member {
     client_port: u16,
     peer_port: u16,
     dir: TestDir,
+    initial_memory_bytes: OnceLock<Option<u64>>,
+    _reservation: Reservation,
 }
 
 /// Configuration.
@@ -70,7 +82,9 @@ impl Member {
 
     /// A kvorum that creates a cluster CA, unless it [joins](Self::join) a cluster. Its console and metrics are off.
     pub fn with_ca(dir: &TestDir, name: &str) -> Self {
-        let member = Self::new(dir, "https").named(name);
+        let member = Self::new(dir, "https")
+            .named(name)
+            .with_long_election_timeout();
         let client = format!("--listen-client-urls={}", member.url());
         let peer = format!("--listen-peer-urls=https://{}", member.peer_address());
         member.flags([
@@ -81,7 +95,7 @@ impl Member {
         ])
     }
 
-    /// A kvorum that advertises the address of its own host, and otherwise has the default settings and ports.
+    /// A kvorum that advertises the address of its own host, and has the default ports.
     ///
     /// The test process cannot reach that address, so use commands and [`admin`](Self::admin) as clients.
     pub fn on_host(dir: &TestDir, name: &str, host: Host) -> Self {
@@ -90,7 +104,7 @@ impl Member {
         member.host = host;
         member.client_port = 2379;
         member.peer_port = 2380;
-        member
+        member.with_long_election_timeout()
     }
 
     /// A single member with etcd's command line. `binary` is a real etcd, or kvorum under that name.
@@ -123,8 +137,24 @@ impl Member {
             client_port,
             peer_port,
             dir: dir.clone(),
+            initial_memory_bytes: OnceLock::new(),
+            _reservation: Reservation::new(1),
         };
         member.flag("--name=default")
+    }
+
+    /// Sets [`ELECTION_TIMEOUT`].
+    pub(crate) fn with_long_election_timeout(self) -> Self {
+        let millis = ELECTION_TIMEOUT.as_millis();
+        match self.kind {
+            ServerKind::Kvorum => self.flag(format!("--election-timeout={millis}ms")),
+            ServerKind::Etcd => self.flag(format!("--election-timeout={millis}")),
+        }
+    }
+
+    /// Returns to the server's own timing, for a test that is about elections.
+    pub fn use_default_election_timeout(&mut self) {
+        self.unset_flag("--election-timeout");
     }
 
     /// Adds a peer listener without TLS.
@@ -309,6 +339,14 @@ impl Member {
     /// Waits until the server serves clients. Panics if it exits instead.
     pub fn wait_ready(&self) {
         self.wait_log(|line| line.contains(READY));
+        self.initial_memory_bytes
+            .get_or_init(|| memory_bytes(self.process().pid(), "RssAnon"));
+    }
+
+    /// Returns the anonymous memory that the server had when it was first ready. A restart does not change it.
+    pub fn initial_memory_bytes(&self) -> u64 {
+        let measured = self.initial_memory_bytes.get().copied().flatten();
+        measured.expect("the member has been ready")
     }
 
     /// Starts the server and waits until it serves clients.

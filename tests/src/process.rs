@@ -21,6 +21,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::admission;
 use crate::until::{WAIT_TIMEOUT, until};
 
 /// The readiness log line that etcd's test harnesses wait for.
@@ -75,6 +76,9 @@ pub fn repo_path(relative: impl AsRef<Path>) -> PathBuf {
 pub fn lock_tool_dir(name: &str) -> (PathBuf, File) {
     let dir = repo_path("target/tools").join(name);
     fs::create_dir_all(&dir).expect("the target directory is writable");
+
+    // A test that waited with the lock would block the tests that it waits for.
+    admission::wait();
 
     // A file lock, because each test has its own process.
     let lock =
@@ -205,6 +209,15 @@ pub fn send_signal(pid: u32, signal: Signal) -> io::Result<()> {
     Ok(kill_process(pid.expect("a valid PID"), signal)?)
 }
 
+/// Returns a field of /proc/PID/status in bytes, such as `VmHWM`, or `None` if the process or the field does not exist.
+#[must_use]
+pub fn memory_bytes(pid: u32, field: &str) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let line = status.lines().find(|line| line.starts_with(field))?;
+    let kib: u64 = line.split_whitespace().nth(1)?.parse().ok()?;
+    Some(kib << 10)
+}
+
 /// Output of a process so far.
 #[derive(Debug, Default)]
 struct Log {
@@ -264,6 +277,8 @@ impl Process {
     /// Starts a command. `name` identifies it in the output of a failed test.
     #[must_use]
     pub fn spawn(mut command: Command, name: &str) -> Self {
+        admission::wait();
+
         let (reader, writer) = io::pipe().expect("failed to create a pipe");
         let stderr = writer.try_clone().expect("failed to duplicate the pipe");
 

@@ -13,6 +13,8 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{TokenCreateRequest, TokenRole};
 use kvorum_storage::StoredIdentity;
 use kvorum_test_support::TempDir;
+use kvorum_tests::admission::{self, Reservation};
+use kvorum_tests::member::ELECTION_TIMEOUT;
 use kvorum_tests::process::free_port;
 use kvorum_trust::{
     CaChange, CaOptions, CertificateLifetimes, CertificateManager, JoinError, JoinOptions,
@@ -62,6 +64,7 @@ pub(crate) struct TestHost {
     pub(crate) member_id: MemberId,
     node_lifetime: Duration,
     running: Option<Running>,
+    _reservation: Reservation,
 }
 
 struct Running {
@@ -79,6 +82,7 @@ impl TestHost {
             member_id: MemberId(0),
             node_lifetime,
             running: None,
+            _reservation: Reservation::new(1),
         }
     }
 
@@ -144,6 +148,8 @@ impl TestHost {
 
     /// Starts the member in the data directory.
     pub(crate) async fn start(&mut self) {
+        admission::wait();
+
         let manager = CertificateManager::open(self.ca_options()).expect("the files are in order");
         let start = Instant::now();
         let socket = loop {
@@ -157,7 +163,7 @@ impl TestHost {
             listeners: vec![PeerListener { socket, tls: true }],
             tls: Some(manager.listeners.peer.clone()),
             advertise_urls: vec![self.url()],
-            election_timeout: Duration::from_millis(600),
+            election_timeout: ELECTION_TIMEOUT,
             ..PeerOptions::default()
         });
 
@@ -166,7 +172,7 @@ impl TestHost {
             name: self.name.clone(),
             peer_urls: vec![self.url()],
             client_urls: vec![format!("https://{}:2379", self.name)],
-            election_timeout: Duration::from_millis(600),
+            election_timeout: ELECTION_TIMEOUT,
             heartbeat_interval: Duration::from_millis(60),
             ..MemberOptions::default()
         };

@@ -11,7 +11,6 @@ use kvorum_tests::until::until_async;
 use tonic::{Code, Status, metadata::MetadataMap};
 
 use super::{ROOT, add_user, enable_auth, log_in, with_token};
-use crate::cluster::lock_cluster;
 use crate::support::compare::{assert_rejected, get, put};
 
 fn assert_invalid_token<T: std::fmt::Debug>(response: Result<T, Status>) {
@@ -30,7 +29,6 @@ async fn connect_all(cluster: &Cluster) -> Vec<Rpc> {
 #[tokio::test]
 #[ignore = "slow tier: long"]
 async fn simple_token_is_valid_on_all_members() {
-    let _guard = lock_cluster().await;
     let mut cluster = Cluster::start_with("auth-several", 3, &["--bcrypt-cost", "4"]);
     cluster.wait_converged().await;
     let all = connect_all(&cluster).await;
@@ -114,7 +112,6 @@ async fn check_restarts(cluster: &mut Cluster) {
 /// A member that catches up by a snapshot never applies the entries that changed users and revoked tokens.
 #[tokio::test]
 async fn snapshot_updates_users_and_revokes_tokens() {
-    let _guard = lock_cluster().await;
     let cluster = Cluster::start_with("auth-snapshot", 3, &["--bcrypt-cost", "4"]);
     let leader = cluster.wait_converged().await;
     let (lagging, successor) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -181,7 +178,6 @@ fn key_pair(dir: &Path) -> Option<[String; 2]> {
 #[tokio::test]
 #[ignore = "slow tier: long"]
 async fn jwt_is_valid_on_all_members_until_auth_change() {
-    let _guard = lock_cluster().await;
     let dir = TestDir::new("auth-jwt-keys");
     let Some([private, public]) = key_pair(dir.path()) else {
         return;

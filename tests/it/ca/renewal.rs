@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_test_support::scaled;
+use kvorum_tests::admission;
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
@@ -18,6 +19,8 @@ use super::load::Load;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
 async fn renewal_under_load_fails_no_request() {
+    admission::wait_for_idle_host();
+
     // The minimum lifetime that a member accepts, and enough time for two renewals.
     let lifetime_s = 30;
     let total_s = scaled(65);

@@ -15,7 +15,6 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde_json::{Value, json};
 
 use super::backups::restore;
-use super::lock_cluster;
 
 type Keys = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -163,7 +162,6 @@ impl BackedUp {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
 async fn random_faults_leave_no_gap_in_the_backups() {
-    let _guard = lock_cluster().await;
     let mut random = seeded_rng();
     let mut site = BackedUp::start("random-gaps", 3);
 
@@ -211,7 +209,6 @@ async fn random_faults_leave_no_gap_in_the_backups() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
 async fn new_member_saves_the_changes_that_only_others_have() {
-    let _guard = lock_cluster().await;
     let mut site = BackedUp::start("fetched-gaps", 1);
     site.toggle_target();
 
@@ -232,7 +229,6 @@ async fn new_member_saves_the_changes_that_only_others_have() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
 async fn recovered_cluster_saves_the_last_changes_of_the_old_one() {
-    let _guard = lock_cluster().await;
     let mut site = BackedUp::start("recovered-gaps", 3);
     site.toggle_target();
 
@@ -254,7 +250,6 @@ async fn recovered_cluster_saves_the_last_changes_of_the_old_one() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
 async fn second_recovery_keeps_the_unsaved_changes() {
-    let _guard = lock_cluster().await;
     let mut site = BackedUp::start("twice-recovered-gaps", 1);
     site.toggle_target();
 

@@ -18,7 +18,6 @@ use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until;
 
 use super::load::{Load, LoadOptions};
-use super::lock_cluster;
 use crate::snapshot::content::range_all;
 
 /// Number of revisions to restore.
@@ -32,7 +31,6 @@ type Sample = (i64, Vec<KeyValue>);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
 async fn restores_random_revisions_under_load() {
-    let _guard = lock_cluster().await;
     let seconds = scaled(20);
     let dir = TestDir::new("backups");
     let target = dir.path().join("target");
@@ -224,7 +222,6 @@ pub(super) async fn restore(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_shows_backups_without_quorum() {
-    let _guard = lock_cluster().await;
     let target = TestDir::new("no-quorum-target");
     let flag = format!("--backup-target={}", target.path().display());
     let mut cluster = Cluster::start_with(
@@ -252,7 +249,6 @@ async fn status_shows_backups_without_quorum() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_succeeds_right_after_a_failover() {
-    let _guard = lock_cluster().await;
     let target = TestDir::new("failover-target");
     let flag = format!("--backup-target={}", target.path().display());
     let key = BackupKeys::new(&target).member_flag();
@@ -267,7 +263,6 @@ async fn backup_succeeds_right_after_a_failover() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_leader_does_not_write_to_a_bare_mount_point() {
-    let _guard = lock_cluster().await;
     let dir = TestDir::new("unmounted-share");
     let target = dir.path().join("share");
     fs::create_dir(&target).expect("a directory");

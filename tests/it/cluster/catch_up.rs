@@ -11,8 +11,8 @@ use kvorum_tests::proxy::LinkFaults;
 use kvorum_tests::requests::incompressible;
 use kvorum_tests::rpc::Rpc;
 
+use super::history_check;
 use super::load::{Load, LoadOptions};
-use super::{history_check, lock_cluster};
 use crate::support::compare::{op, put, txn};
 
 /// Puts in one transaction.
@@ -21,7 +21,6 @@ const BATCH: u64 = 100;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
 async fn lagging_member_catches_up_under_load() {
-    let _guard = lock_cluster().await;
     let mib = scaled(24);
     let flags: &[&str] = match server_kind() {
         ServerKind::Etcd => &["--snapshot-count=100", "--snapshot-catchup-entries=50"],
@@ -106,7 +105,6 @@ async fn distant_member_needs_one_snapshot() {
     const VALUE_BYTES: usize = 16 << 10;
     const PUTS_PER_S: u32 = 122;
 
-    let _guard = lock_cluster().await;
     let mut cluster = Cluster::start("distant", 1);
     let rpc = cluster.rpc(0).await;
     let value = incompressible(1, VALUE_BYTES);
@@ -167,7 +165,6 @@ async fn distant_member_needs_one_snapshot() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
 async fn restart_and_join_with_many_keys() {
-    let _guard = lock_cluster().await;
     let keys = scaled(20_000);
     let mut cluster = Cluster::start("many-keys", 3);
     let leader = cluster.wait_for_stable_leader().await;
@@ -242,11 +239,10 @@ async fn fill(rpc: &Rpc, keys: u64) {
 }
 
 #[tokio::test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn slow_link_carries_the_backlog_about_once() {
     const BACKLOG_BYTES: usize = 3 << 20;
 
-    let _guard = lock_cluster().await;
     let mut cluster = Cluster::start("slow-link", 3);
     let leader = cluster.wait_for_stable_leader().await;
     let lagging = (leader + 1) % 3;

@@ -3,13 +3,11 @@
 use kvorum_test_support::seeded_rng;
 use kvorum_tests::cluster::Cluster;
 
+use super::history_check;
 use super::load::{Load, LoadOptions};
-use super::{history_check, lock_cluster};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn detects_split_brain() {
-    let _guard = lock_cluster().await;
-
     // Three single-member clusters.
     let mut cluster = Cluster::proxied("apart", 3);
     for member in &mut cluster.members {

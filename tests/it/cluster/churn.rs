@@ -16,8 +16,8 @@ use kvorum_tests::requests::incompressible;
 use kvorum_tests::until::within_async;
 use tokio::{task::JoinHandle, time::sleep};
 
+use super::history_check;
 use super::latency::LatencyStats;
-use super::{history_check, lock_cluster};
 use crate::support::compare::put;
 
 const MIB: u64 = 1 << 20;
@@ -33,7 +33,6 @@ const FILE_MAX: u64 = 6 * QUOTA;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
 async fn churn_at_quota_needs_no_maintenance() {
-    let _guard = lock_cluster().await;
     let seconds = scaled(30);
     let quota = format!("--quota-backend-bytes={QUOTA}");
     let flags = [

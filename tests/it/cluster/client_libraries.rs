@@ -4,7 +4,6 @@ use std::process::Command;
 
 use kvorum_tests::cluster::Cluster;
 
-use super::lock_cluster;
 use crate::client_libraries;
 
 /// Returns a follower's address and the addresses of all members.
@@ -24,7 +23,6 @@ async fn clients_work_through_follower_and_all_endpoints() {
     let python = client_libraries::python_client();
     let rust = client_libraries::rust_client();
 
-    let _guard = lock_cluster().await;
     let cluster = Cluster::start("suites", 3);
     let (follower, all) = endpoints(&cluster).await;
 

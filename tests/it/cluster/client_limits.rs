@@ -14,8 +14,6 @@ use prost::bytes::Bytes;
 use tokio::{net::TcpSocket, sync::mpsc, task::JoinSet, time::timeout};
 use tonic::{Code, Status, metadata::MetadataMap};
 
-use super::lock_cluster;
-
 /// Connects from 127.0.0.2, which counts as another client.
 async fn connect_other_client(server: &Member) -> Rpc {
     let to = server.address();
@@ -87,7 +85,6 @@ const SERIALIZABLE: &str = r#"{"key":"Zmlyc3Q=","serializable":true}"#;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
 async fn queues_then_rejects_excess_calls() {
-    let _guard = lock_cluster().await;
     let cluster = Cluster::start_with("crowd", 3, &["--max-client-requests=2"]);
     cluster.wait_for_stable_leader().await;
 

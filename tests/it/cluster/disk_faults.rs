@@ -5,10 +5,10 @@ use kvorum_tests::cluster::{Cluster, server_kind};
 use kvorum_tests::member::ServerKind;
 use kvorum_tests::proxy::MemberIndex;
 
+use super::history_check;
 use super::latency::LatencyStats;
 use super::load::{Load, LoadOptions};
 use super::strace::{self, StraceGuard};
-use super::{history_check, lock_cluster};
 
 /// Last log message of a member whose disk has failed.
 const DISK_FAILURE_LOG: &str = "disk failure; stopping";
@@ -18,7 +18,6 @@ const BAD_DATA_DIR: i32 = 3;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
 async fn failed_sync_stops_only_that_member() {
-    let _guard = lock_cluster().await;
     if strace::wrapper("").is_none() {
         return;
     }
@@ -99,9 +98,8 @@ impl ExitCounts {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
 async fn stalled_leader_is_replaced_and_recovers() {
-    let _guard = lock_cluster().await;
     let mut random = seeded_rng();
-    let cluster = Cluster::start("frozen-disk", 3);
+    let cluster = Cluster::start_with_default_election_timeout("frozen-disk", 3);
     let load = Load::start(cluster.urls(), LoadOptions::standard(random.u64(..)));
     let mut outages = LatencyStats::default();
 

@@ -5,19 +5,19 @@ use std::time::Duration;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_test_support::seeded_rng;
 use kvorum_tests::cluster::{Cluster, call};
+use kvorum_tests::member::ELECTION_TIMEOUT;
 use kvorum_tests::proxy::MemberIndex;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::{WAIT_TIMEOUT, outlive_ttl};
 use tonic::Code;
 
+use super::history_check;
 use super::load::{Load, LoadOptions};
-use super::{history_check, lock_cluster};
 use crate::support::compare::{assert_rejected, get, put};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
 async fn move_leader_transfers_leadership() {
-    let _guard = lock_cluster().await;
     let cluster = Cluster::start("move-leader", 3);
     let load = Load::start(cluster.urls(), LoadOptions::standard(seeded_rng().u64(..)));
     for _ in 0..5 {
@@ -59,7 +59,6 @@ async fn move_leader_transfers_leadership() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn followers_forward_requests() {
-    let _guard = lock_cluster().await;
     let cluster = Cluster::start("followers", 3);
     let leader = cluster.wait_for_stable_leader().await;
     let all: Vec<Rpc> = [
@@ -88,8 +87,8 @@ async fn followers_forward_requests() {
 }
 
 async fn renewals_through_followers(followers: &[Rpc]) {
-    // The minimum with the default election timeout. On a busy host, that timeout grows, and the granted TTL with it.
-    const TTL: i64 = 2;
+    // The minimum with the harness's election timeout. On a busy host, that timeout grows, and the granted TTL with it.
+    const TTL: i64 = (ELECTION_TIMEOUT.as_secs() * 3).div_ceil(2).cast_signed();
 
     let grant = async || {
         let granted = followers[0].call(pb::LeaseGrantRequest { ttl: TTL, id: 0 });

@@ -4,18 +4,17 @@ use kvorum_test_support::{scaled, seeded_rng};
 use kvorum_tests::cluster::{Cluster, server_kind};
 use kvorum_tests::member::ServerKind;
 
+use super::history_check;
 use super::latency::LatencyStats;
 use super::load::{Load, LoadOptions};
-use super::{history_check, lock_cluster};
 use crate::client_libraries;
 use crate::support::background_client::BackgroundClient;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
 async fn stopping_leader_transfers_leadership() {
-    let _guard = lock_cluster().await;
     let mut random = seeded_rng();
-    let mut cluster = Cluster::start("handover", 3);
+    let mut cluster = Cluster::start_with_default_election_timeout("handover", 3);
     let load = Load::start(cluster.urls(), LoadOptions::standard(random.u64(..)));
     let mut gaps = LatencyStats::default();
 
@@ -76,8 +75,7 @@ async fn rolling_restart_fails_no_go_client_call() {
         return;
     };
 
-    let _guard = lock_cluster().await;
-    let mut cluster = Cluster::start("rolling", 3);
+    let mut cluster = Cluster::start_with_default_election_timeout("rolling", 3);
     let rounds = scaled(1);
     let endpoints = cluster.urls().join(",");
     let steady = BackgroundClient::start(&program, &endpoints, None);

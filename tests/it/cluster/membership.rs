@@ -12,8 +12,8 @@ use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until_async;
 use tonic::Code;
 
+use super::history_check;
 use super::load::{Load, LoadOptions};
-use super::{history_check, lock_cluster};
 use crate::support::compare::{get, put};
 
 /// Both kvorum and etcd log this word when a member learns of its removal.
@@ -22,7 +22,6 @@ const REMOVED: &str = "removed";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
 async fn grows_and_shrinks_under_load() {
-    let _guard = lock_cluster().await;
     let cycles = scaled(1);
     let mut random = seeded_rng();
     let mut cluster = Cluster::start("membership", 3);
@@ -147,7 +146,6 @@ async fn remove(cluster: &Cluster, through: MemberIndex, id: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_wiped_data_dir_with_advice() {
-    let _guard = lock_cluster().await;
     let mut cluster = Cluster::start("wiped", 3);
     let leader = cluster.wait_for_stable_leader().await;
     let rpc = cluster.rpc(leader).await;
@@ -181,8 +179,7 @@ fn last_line(log: &str) -> &str {
 /// As in etcd, requests that arrive before a new cluster has a leader must wait for one instead of failing.
 #[tokio::test]
 async fn early_requests_wait_for_first_leader() {
-    let _guard = lock_cluster().await;
-    let mut cluster = Cluster::proxied("early-clients", 3);
+    let mut cluster = Cluster::proxied("early-clients", 3).with_default_election_timeout();
     (0..3).for_each(|index| cluster.spawn(index));
     let started = Instant::now();
     for index in 0..3 {
@@ -201,7 +198,6 @@ async fn early_requests_wait_for_first_leader() {
 /// etcd rejects this within the same second, because it derives member IDs from the time in seconds.
 #[tokio::test]
 async fn readds_removed_member_immediately() {
-    let _guard = lock_cluster().await;
     let cluster = Cluster::start("again", 1);
     if server_kind() == ServerKind::Etcd {
         return;
@@ -223,7 +219,6 @@ async fn readds_removed_member_immediately() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
 async fn rejects_wiped_member_that_starts_first() {
-    let _guard = lock_cluster().await;
     let mut cluster = Cluster::start("emptied-first", 3);
     let healthy = cluster.wait_converged().await;
     let stale = (healthy + 1) % 3;

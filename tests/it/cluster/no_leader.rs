@@ -8,7 +8,6 @@ use kvorum_tests::cluster::{Cluster, server_kind};
 use kvorum_tests::member::ServerKind;
 use tonic::Code;
 
-use super::lock_cluster;
 use crate::client_libraries::go_client;
 use crate::support::background_client::BackgroundClient;
 use crate::support::compare::put;
@@ -44,8 +43,7 @@ async fn run_client(
 #[ignore = "slow tier"]
 async fn clients_avoid_member_restarted_in_isolation() {
     let Some(program) = go_client() else { return };
-    let _guard = lock_cluster().await;
-    let mut cluster = Cluster::start("restarted-alone", 3);
+    let mut cluster = Cluster::start_with_default_election_timeout("restarted-alone", 3);
     let isolated = (cluster.wait_for_stable_leader().await + 1) % 3;
     cluster.stop(isolated);
     cluster.net.isolate(isolated, 0..3);
@@ -94,8 +92,7 @@ async fn clients_avoid_member_restarted_in_isolation() {
 #[ignore = "slow tier"]
 async fn clients_fail_over_from_isolated_member() {
     let Some(program) = go_client() else { return };
-    let _guard = lock_cluster().await;
-    let cluster = Cluster::start("isolated-follower", 3);
+    let cluster = Cluster::start_with_default_election_timeout("isolated-follower", 3);
     let isolated = (cluster.wait_for_stable_leader().await + 1) % 3;
 
     // Writes that the member forwards before it notices the partition have an unknown outcome, and fail.

@@ -16,7 +16,6 @@ use kvorum_tests::skip::can_unshare_or_skip;
 use kvorum_tests::until::{until, until_async};
 use rustix::process::Signal;
 
-use super::lock_cluster;
 use crate::support::files::tree;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -45,7 +44,6 @@ const FAULTS: [Fault; 7] = [
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
 async fn serves_after_every_ordinary_fault_that_etcd_survives() {
-    let _guard = lock_cluster().await;
     let Some(etcd) = reference::etcd() else {
         return;
     };
@@ -119,7 +117,9 @@ impl SharedDiskCluster {
             &pid,
         ];
         Self {
-            cluster: Cluster::fixed([(); 3].map(|()| new_member(&dir).under(enter))).started(),
+            cluster: Cluster::fixed([(); 3].map(|()| new_member(&dir).under(enter)))
+                .with_default_election_timeout()
+                .started(),
             disk: format!("/proc/{pid}/root{mount}").into(),
             _namespace: namespace,
         }

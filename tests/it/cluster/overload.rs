@@ -16,7 +16,6 @@ use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until_async;
 
 use super::latency::LatencyStats;
-use super::lock_cluster;
 
 /// Connections of the flooding client.
 const CONNECTIONS: u64 = 4;
@@ -105,8 +104,8 @@ impl OverloadClient {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
 async fn flood_does_not_starve_other_clients() {
-    let _guard = lock_cluster().await;
-    let cluster = Cluster::start("flood", 3);
+    kvorum_tests::admission::wait_for_idle_host();
+    let cluster = Cluster::start_with_default_election_timeout("flood", 3);
     let leader = cluster.wait_for_stable_leader().await;
     let before = cluster.status(leader).await;
     let url = cluster.members[leader].url();

@@ -8,8 +8,8 @@ use kvorum_tests::member::Member;
 use kvorum_tests::proxy::LinkFaults;
 use tokio::time::sleep;
 
+use super::history_check;
 use super::load::{Load, LoadOptions};
-use super::{history_check, lock_cluster};
 use crate::support::compare::{get, put};
 
 /// Longer than any randomized election timeout with default settings.
@@ -17,8 +17,7 @@ const SEVERAL_ELECTIONS: Duration = Duration::from_secs(4);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn isolated_leader_serves_no_linearizable_read() {
-    let _guard = lock_cluster().await;
-    let cluster = Cluster::start("isolated-leader", 3);
+    let cluster = Cluster::start_with_default_election_timeout("isolated-leader", 3);
     let old = cluster.wait_for_stable_leader().await;
     let rpc = cluster.rpc(old).await;
     rpc.call(put("k", "before")).await.expect("put");
@@ -54,8 +53,7 @@ async fn isolated_leader_serves_no_linearizable_read() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
 async fn rejoining_follower_does_not_disrupt_leader() {
-    let _guard = lock_cluster().await;
-    let cluster = Cluster::start("cut-off", 3);
+    let cluster = Cluster::start_with_default_election_timeout("cut-off", 3);
     let load = Load::start(cluster.urls(), LoadOptions::standard(seeded_rng().u64(..)));
 
     // Cut both directions, then inbound only, then outbound only.
@@ -119,7 +117,6 @@ async fn leader_survives_cut(cluster: &Cluster, load: &Load, cut: usize) -> bool
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
 async fn reset_and_slow_links_preserve_consistency() {
-    let _guard = lock_cluster().await;
     let mut random = seeded_rng();
     let cluster = Cluster::start("bad-links", 3);
     let load = Load::start(cluster.urls(), LoadOptions::standard(random.u64(..)));

@@ -9,13 +9,10 @@ use kvorum_tests::proxy::MemberIndex;
 use kvorum_tests::skip::skip;
 use kvorum_tests::until::{WAIT_TIMEOUT, within_async};
 
-use super::lock_cluster;
-
 /// The response to the member's replacement request was lost, as was the marker with the request's number, so only the
 /// cluster knows the new ID.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn heals_after_lost_replacement_response() {
-    let _guard = lock_cluster().await;
     let mut cluster = Cluster::start("lost-id", 3);
     if server_kind() == ServerKind::Etcd {
         skip("self-replacement on etcd", "etcd does not replace itself");

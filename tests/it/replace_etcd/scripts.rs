@@ -4,6 +4,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
+use kvorum_tests::admission;
 use kvorum_tests::process::{TestDir, free_ports, kvorum_bin, repo_path};
 use kvorum_tests::reference;
 use kvorum_tests::skip::program_or_skip;
@@ -54,6 +55,8 @@ fn compare_with(name: &str, args: &[String]) {
     };
 
     let kvorum = kvorum_bin();
+    // A script has a cluster of three, and runs for both programs.
+    let _members = admission::wait_for_members(6);
 
     let (theirs, ours) = std::thread::scope(|scope| {
         let theirs = scope.spawn(|| run_script(name, args, [&etcd, &etcdutl, &etcdctl]));
@@ -70,7 +73,7 @@ fn runbooks_match_etcd() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn installer_procedures_match_etcd() {
     if program_or_skip("curl").is_some() {
         compare("installers");

@@ -26,7 +26,7 @@ fn wait_for(member: &Member, args: &[&str], parts: &[&str]) {
 #[ignore = "slow tier: long"]
 fn power_failure_is_listed_explained_and_notified() {
     const CAUSE: &str = "all members stopped at once, without a shutdown";
-    let mut cluster = Cluster::start("power-failure", 3);
+    let mut cluster = Cluster::start_with_default_election_timeout("power-failure", 3);
     let (url, bodies) = receiver();
     let add = ["notify", "add", "hook", "--webhook", &url];
     until(|| succeeded(&cluster.members[0].run_cli(&add)));
@@ -55,7 +55,7 @@ fn power_failure_is_listed_explained_and_notified() {
 #[ignore = "slow tier: long"]
 fn lost_quorum_names_its_hosts() {
     const CAUSE: &str = "no quorum, because m0 and m1 were unavailable";
-    let mut cluster = Cluster::start("lost-quorum", 3);
+    let mut cluster = Cluster::start_with_default_election_timeout("lost-quorum", 3);
     wait_for(&cluster.members[2], &["status"], &["No outage in"]);
 
     (0..2).for_each(|index| cluster.kill(index));
@@ -94,7 +94,7 @@ fn lost_quorum_names_its_hosts() {
 #[ignore = "slow tier: long"]
 async fn freeze_of_all_members_is_an_outage_although_the_leader_then_dies() {
     const FREEZE: Duration = Duration::from_secs(8);
-    let mut cluster = Cluster::start("frozen-site", 3);
+    let mut cluster = Cluster::start_with_default_election_timeout("frozen-site", 3);
     let leader = cluster.wait_for_stable_leader().await;
     for member in &cluster.members {
         until(|| {

@@ -8,6 +8,7 @@ use std::process::{Command, ExitStatus};
 
 use kvorum_admin_api::deliveries::Deliveries;
 use kvorum_pki::local_socket;
+use kvorum_tests::admission::Reservation;
 use kvorum_tests::cli::{output, run_cli, succeeded, text};
 use kvorum_tests::http;
 use kvorum_tests::process::{Process, TestDir, kvorum_bin, send_signal};
@@ -23,6 +24,7 @@ fn start(dir: &TestDir, input: &Path, flags: &str) -> (Process, [PathBuf; 3]) {
         r#"exec env KVORUM_CONFIG=/nonexistent "$0" demo $2 <>"$1""#,
     ]);
     command.arg(kvorum_bin()).arg(input).arg(flags);
+    let _members = Reservation::new(3);
     let demo = Process::spawn(command, "kvorum demo");
 
     // The start takes long on a busy host, so the cluster and its sample data each get a timeout of their own.
@@ -151,7 +153,7 @@ fn serves_sample_data_and_cleans_up() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn publishes_console_and_members_exit_when_demo_is_killed() {
     let dir = TestDir::new("demo-killed");
     let (mut demo, members) = start(&dir, Path::new("/dev/null"), "--publish-console=0");

@@ -1,8 +1,9 @@
 //! `cargo xtask test`: builds and runs the tests, for users and for CI alike.
 //!
-//! `binaries` finds the tests, `selection` chooses and orders them, `runner` runs them, and `report` prints the results.
-//! The fast tier is the default; `slow_tier` has the steps of the other one.
+//! `binaries` finds the tests, `selection` chooses and orders them, `runner` runs them as far as `admission` allows, and
+//! `report` prints the results. The fast tier is the default; `slow_tier` has the steps of the other one.
 
+mod admission;
 mod binaries;
 mod cargo_install;
 mod report;
@@ -29,7 +30,7 @@ use crate::{build, install};
 
 use binaries::{Group, Test};
 use report::Report;
-use runner::{Demand, Job, Limits};
+use runner::{Job, Limits};
 use selection::{Scope, Selection};
 
 /// The variables that set the size and the seed of the random tests; see `tests/support`.
@@ -64,7 +65,7 @@ pub(crate) struct Options {
     /// Time for which --stress starts tests
     #[arg(long, default_value_t = 5, requires = "stress")]
     minutes: u16,
-    /// Tests to run at once [default: four per CPU, at most 24]
+    /// Tests to run at once; together they may start twice as many members [default: four per CPU, at most 24]
     #[arg(long, short, value_name = "COUNT")]
     jobs: Option<NonZero<usize>>,
     /// Fail if a test is skipped, unless tests/allowed-skips.txt gives a reason
@@ -230,7 +231,6 @@ impl<'a> Session<'a> {
 
         let deadline = Instant::now() + duration;
         let limits = Limits {
-            heavy_jobs: self.limits.heavy_jobs.max(STRESS_COPIES),
             deadline: Some(deadline),
             ..self.limits
         };
@@ -274,18 +274,9 @@ impl<'a> Session<'a> {
     }
 
     fn job(&self, test: &Test) -> Job {
-        let demand = selection::demand(test);
-        let mut command = test.command(self.repo);
-        // For the check in `lock_cluster`.
-        command.env(
-            "KVORUM_TEST_IS_LIGHT",
-            (demand == Demand::Light).to_string(),
-        );
-
         Job {
             label: test.label(),
-            command,
-            demand,
+            command: test.command(self.repo),
         }
     }
 

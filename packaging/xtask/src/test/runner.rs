@@ -13,27 +13,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::admission::{self, Budget, Demand, Ticket};
 use crate::workspace::{read, write};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-
-/// How much of the host a test needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Demand {
-    /// It mostly waits, or is short.
-    Light,
-    /// It keeps a cluster under load. Too many of these at once would cause elections in each other's clusters.
-    Heavy,
-    /// It measures latency or needs a CPU of its own, so nothing else may run.
-    Exclusive,
-}
 
 /// A test to run.
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) label: String,
     pub(super) command: Command,
-    pub(super) demand: Demand,
 }
 
 /// Limits of a run.
@@ -41,9 +30,9 @@ pub(super) struct Job {
 pub(super) struct Limits {
     /// Tests at once.
     pub(super) jobs: usize,
-    /// [Heavy](Demand::Heavy) tests among them.
-    pub(super) heavy_jobs: usize,
-    /// Time after which a test is killed.
+    /// What they may start together.
+    pub(super) budget: Budget,
+    /// Time after which a test is killed. Its wait for admission does not count.
     pub(super) timeout: Duration,
     /// No test starts after this time.
     pub(super) deadline: Option<Instant>,
@@ -75,26 +64,26 @@ pub(super) fn run(
     log_dir: &Path,
     mut report: impl FnMut(Outcome),
 ) -> Result<()> {
-    let mut waiting = VecDeque::from(jobs);
-    let mut running: Vec<Running> = Vec::new();
+    let mut queue = VecDeque::from(jobs);
+    let mut tests: Vec<Running> = Vec::new();
 
-    while !waiting.is_empty() || !running.is_empty() {
+    while !queue.is_empty() || !tests.is_empty() {
         if limits.deadline.is_some_and(|end| Instant::now() >= end) {
-            waiting.clear();
+            queue.clear();
         }
 
-        let demands: Vec<Demand> = running.iter().map(|test| test.demand).collect();
-        let startable = |job: &Job| can_start(job.demand, &demands, limits);
-        let next = waiting.iter().position(startable);
-        if let Some(job) = next.and_then(|index| waiting.remove(index)) {
-            running.push(Running::start(job, log_dir)?);
+        admit_waiting(&mut tests, limits.budget)?;
+        if can_start(&tests, limits)
+            && let Some(job) = queue.pop_front()
+        {
+            tests.push(Running::start(job, log_dir)?);
             continue;
         }
 
         thread::sleep(POLL_INTERVAL);
-        for index in (0..running.len()).rev() {
-            if let Some(outcome) = running[index].poll(limits.timeout)? {
-                running.swap_remove(index);
+        for index in (0..tests.len()).rev() {
+            if let Some(outcome) = tests[index].poll(limits.timeout)? {
+                tests.remove(index);
                 report(outcome);
             }
         }
@@ -103,21 +92,55 @@ pub(super) fn run(
     Ok(())
 }
 
-fn can_start(demand: Demand, running: &[Demand], limits: Limits) -> bool {
-    let heavy = running.iter().filter(|other| **other == Demand::Heavy);
-    let has_room = running.len() < limits.jobs && !running.contains(&Demand::Exclusive);
-
-    match demand {
-        Demand::Light => has_room,
-        Demand::Heavy => has_room && heavy.count() < limits.heavy_jobs,
-        Demand::Exclusive => running.is_empty(),
+/// Admits the waiting tests that fit, the oldest first.
+fn admit_waiting(tests: &mut [Running], budget: Budget) -> Result<()> {
+    for index in 0..tests.len() {
+        if tests[index].is_waiting() && budget.admits(tests[index].demand, &active_demands(tests)) {
+            tests[index].admit()?;
+        }
     }
+    Ok(())
+}
+
+/// Returns `true` if another test may start.
+///
+/// None starts while a test waits for members, or smaller ones would keep overtaking it. Tests that wait for a browser or
+/// for the host are overtaken on purpose: they run at the end, so that the host drains only once.
+fn can_start(tests: &[Running], limits: Limits) -> bool {
+    let waits_for_members =
+        |test: &Running| test.is_waiting() && matches!(test.demand, Demand::Members(_));
+    let active = active_demands(tests);
+
+    active.len() < limits.jobs
+        && limits.budget.admits(Demand::LEAST, &active)
+        && !tests.iter().any(waits_for_members)
+}
+
+/// Returns the demands of the tests that are not waiting.
+fn active_demands(tests: &[Running]) -> Vec<Demand> {
+    let active = tests.iter().filter(|test| !test.is_waiting());
+    active.map(|test| test.demand).collect()
+}
+
+/// Where a test is in its one wait for admission.
+#[derive(Clone, Copy, Debug)]
+enum Phase {
+    /// It has reported no demand. Most unit tests never do.
+    Unreported,
+    Waiting {
+        since: Instant,
+    },
+    Admitted {
+        waited: Duration,
+    },
 }
 
 /// The process of a test. It stays in our process group, so that Ctrl-C reaches it and its servers.
 struct Running {
     label: String,
     demand: Demand,
+    phase: Phase,
+    ticket: Ticket,
     child: Child,
     started: Instant,
     log: PathBuf,
@@ -130,7 +153,11 @@ impl Running {
         let skips = log.with_extension("skips");
         write(&skips, "")?;
 
+        let ticket_path = log.with_extension("admission");
+        let ticket = Ticket::create(ticket_path.clone())?;
+
         job.command.env("KVORUM_TEST_SKIP_LOG", skips);
+        job.command.env(admission::VARIABLE, ticket_path);
         job.command.stdin(Stdio::null());
         job.command.stdout(output.try_clone()?).stderr(output);
         let child = job.command.spawn();
@@ -138,15 +165,50 @@ impl Running {
         Ok(Self {
             child: child.with_context(|| format!("failed to start {}", job.label))?,
             label: job.label,
-            demand: job.demand,
+            demand: Demand::LEAST,
+            phase: Phase::Unreported,
+            ticket,
             started: Instant::now(),
             log,
         })
     }
 
+    const fn is_waiting(&self) -> bool {
+        matches!(self.phase, Phase::Waiting { .. })
+    }
+
+    fn admit(&mut self) -> Result<()> {
+        let waited = self.waited();
+        self.phase = Phase::Admitted { waited };
+        self.ticket.admit()
+    }
+
+    fn waited(&self) -> Duration {
+        match self.phase {
+            Phase::Unreported => Duration::ZERO,
+            Phase::Waiting { since } => since.elapsed(),
+            Phase::Admitted { waited } => waited,
+        }
+    }
+
+    fn read_demand(&mut self) -> Result<()> {
+        let Some(demand) = self.ticket.demand()? else {
+            return Ok(());
+        };
+
+        self.demand = demand;
+        if matches!(self.phase, Phase::Unreported) {
+            let since = Instant::now();
+            self.phase = Phase::Waiting { since };
+        }
+        Ok(())
+    }
+
     /// Returns the outcome once the test has exited, or has been killed for taking too long.
     fn poll(&mut self, timeout: Duration) -> Result<Option<Outcome>> {
-        let duration = self.started.elapsed();
+        self.read_demand()?;
+
+        let duration = self.started.elapsed().saturating_sub(self.waited());
         let cause = match self.child.try_wait()? {
             Some(status) => (!status.success()).then(|| status.to_string()),
             None if duration < timeout => return Ok(None),
@@ -217,7 +279,10 @@ mod tests {
 
     const LIMITS: Limits = Limits {
         jobs: 3,
-        heavy_jobs: 1,
+        budget: Budget {
+            members: 4,
+            browsers: 1,
+        },
         timeout: Duration::from_secs(60),
         deadline: None,
     };
@@ -234,7 +299,6 @@ mod tests {
         Job {
             label: label.to_owned(),
             command,
-            demand: Demand::Light,
         }
     }
 
@@ -277,7 +341,9 @@ mod tests {
         write(&log.with_extension("skips"), "").expect("write");
         let mut test = Running {
             label: "hangs".to_owned(),
-            demand: Demand::Light,
+            demand: Demand::LEAST,
+            phase: Phase::Unreported,
+            ticket: Ticket::create(log.with_extension("admission")).expect("a file"),
             child,
             started: Instant::now(),
             log,
@@ -293,15 +359,58 @@ mod tests {
         remove_dir(&dir).expect("remove the directory");
     }
 
-    #[test]
-    fn demands_limit_what_runs_together() {
-        use Demand::{Exclusive, Heavy, Light};
+    /// Returns a job that reports a demand as the harness does, and runs `script` once it is admitted.
+    fn demanding(label: &str, demand: &str, script: &str) -> Job {
+        let file = format!("\"${}\"", admission::VARIABLE);
+        let wait = format!("echo {demand} >> {file}; flock --shared {file} true");
+        shell(label, &format!("{wait}; {script}"))
+    }
 
-        assert!(can_start(Light, &[Heavy, Light], LIMITS));
-        assert!(!can_start(Light, &[Heavy, Light, Light], LIMITS));
-        assert!(!can_start(Heavy, &[Heavy], LIMITS));
-        assert!(!can_start(Light, &[Exclusive], LIMITS));
-        assert!(!can_start(Exclusive, &[Light], LIMITS));
-        assert!(can_start(Exclusive, &[], LIMITS));
+    #[test]
+    fn tests_that_exceed_the_budget_together_take_turns() {
+        let dir = log_dir("turns");
+        // It fails if another copy has the directory.
+        let script = format!(
+            "cd '{}' && mkdir busy && sleep 0.1 && rmdir busy",
+            dir.display()
+        );
+        let demands = ["host", "members 3", "browser", "members 3", "members 9"];
+        let jobs = demands.map(|demand| demanding("turn", demand, &script));
+
+        let mut passed = 0;
+        run(jobs.into(), LIMITS, &dir, |outcome| {
+            passed += usize::from(outcome.failure.is_none())
+        })
+        .expect("runs");
+        assert_eq!(passed, demands.len());
+        remove_dir(&dir).expect("remove the directory");
+    }
+
+    #[test]
+    fn wait_for_admission_counts_for_no_timeout_or_duration() {
+        let dir = log_dir("wait");
+        let mut test = Running::start(demanding("waits", "host", "true"), &dir).expect("starts");
+        while !test.is_waiting() {
+            assert!(test.poll(LIMITS.timeout).expect("polls").is_none());
+        }
+
+        let wait = 2 * LIMITS.timeout;
+        test.started -= wait;
+        test.phase = Phase::Waiting {
+            since: Instant::now() - wait,
+        };
+        assert!(test.poll(LIMITS.timeout).expect("polls").is_none());
+
+        test.admit().expect("unlocks");
+        test.child.wait().expect("exits");
+        let outcome = test
+            .poll(LIMITS.timeout)
+            .expect("polls")
+            .expect("has ended");
+        assert!(
+            outcome.failure.is_none() && outcome.duration < LIMITS.timeout,
+            "{outcome:?}"
+        );
+        remove_dir(&dir).expect("remove the directory");
     }
 }

@@ -1,32 +1,16 @@
 //! Which tests a step runs, in which order, and how many of them fit on the host.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::num::NonZero;
 use std::thread;
 use std::time::Duration;
 
+use super::admission::Budget;
 use super::binaries::{Group, Test};
-use super::runner::{Demand, Limits};
+use super::runner::Limits;
 
 /// Binaries whose tests start servers.
 const PROCESS_TEST_BINARIES: [&str; 3] = ["it", "in_process", "differential"];
-
-/// Starts of the names of the tests in `it` that call `lock_cluster`, which verifies this list.
-const HEAVY_TESTS: &[&str] = &[
-    "arbiter::lagging_server_gets_all_writes_and_leads",
-    "auth::cluster::",
-    "cluster::",
-    "limits::faulty_application::",
-    "storage::durability::follower_syncs_before_acknowledging",
-];
-
-/// Tests that run alone. The scheduler divides the CPUs among threads, so beside the load tests of the fast tier and of
-/// `long`, the one thread of a browser's page would get too little time to show anything, and requests would time out.
-const EXCLUSIVE_TESTS: &[&str] = &[
-    "arbiter::distant_arbiter_delays_no_commit",
-    "browser::overview_shows_live_metrics",
-    "browser::tour",
-    "ca::renewal::renewal_under_load_fails_no_request",
-];
 
 /// Tests that the fast tier runs at [`SMALL_SCALE`], and the step `long` at their full size.
 ///
@@ -115,30 +99,12 @@ pub(super) fn is_process_test(test: &Test) -> bool {
     PROCESS_TEST_BINARIES.contains(&test.binary.name.as_str())
 }
 
-pub(super) fn demand(test: &Test) -> Demand {
-    let is_among = |starts: &[&str]| {
-        test.binary.name == "it" && starts.iter().any(|start| test.name.starts_with(start))
-    };
-
-    if is_among(EXCLUSIVE_TESTS) {
-        Demand::Exclusive
-    } else if is_among(HEAVY_TESTS) {
-        Demand::Heavy
-    } else {
-        Demand::Light
-    }
-}
-
-/// Puts the tests first that take longest, so that the short ones fill the gaps at the end.
+/// Puts the process tests first, which take longest, so that the short ones fill the gaps at the end.
 ///
-/// An exclusive test can start only while nothing runs, which is at the very beginning.
+/// The tests of a module strain the host in the same way, so the modules are mixed, in the same order for every run.
 pub(super) fn sort(tests: &mut [Test]) {
-    tests.sort_by_key(|test| match demand(test) {
-        Demand::Exclusive => 0,
-        Demand::Heavy => 1,
-        Demand::Light if is_process_test(test) => 2,
-        Demand::Light => 3,
-    });
+    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    tests.sort_by_cached_key(|test| (!is_process_test(test), hasher.hash_one(test.label())));
 }
 
 /// Returns the limits for this host, or for the given number of tests at once.
@@ -149,7 +115,11 @@ pub(super) fn limits(jobs: Option<NonZero<usize>>) -> Limits {
 
     Limits {
         jobs,
-        heavy_jobs: jobs.div_ceil(8),
+        // By default, eight members or one browser per CPU.
+        budget: Budget {
+            members: 2 * jobs,
+            browsers: jobs.div_ceil(4),
+        },
         timeout: Scope::All.timeout(),
         deadline: None,
     }

@@ -64,7 +64,7 @@ const STEPS: &[Step] = &[
     ("long", long_tests),
     ("seeds", |session| fresh_seeds(session, &[])),
     ("clients", |session| slow_tests(session, CLIENT_TESTS, &[])),
-    ("browser", console_tests),
+    ("browser", |session| slow_tests(session, CONSOLE_TESTS, &[])),
     ("scenarios", remaining_slow_tests),
     ("soak", soak_tests),
     ("chaos", chaos_run),
@@ -129,18 +129,6 @@ fn slow_tests(session: &mut Session, names: &[&str], except: &[&str]) -> Result<
         },
         &[],
     )
-}
-
-/// Runs a quarter as many tests at once as the other steps, which is one per CPU by default.
-///
-/// A browser keeps a CPU busy. More of them would starve the members, and cause elections that the scripts do not expect.
-fn console_tests(session: &mut Session) -> Result<()> {
-    let jobs = session.limits.jobs;
-    session.limits.jobs = jobs.div_ceil(4);
-
-    let result = slow_tests(session, CONSOLE_TESTS, &[]);
-    session.limits.jobs = jobs;
-    result
 }
 
 /// Runs the slow tests that no other step selects.

@@ -18,7 +18,6 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
 
-use crate::cluster::lock_cluster;
 use crate::support::compare::put;
 use strace::{Call, Tracer};
 
@@ -65,7 +64,6 @@ async fn syncs_before_responding() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
 async fn follower_syncs_before_acknowledging() {
-    let _guard = lock_cluster().await;
     let dir = TestDir::new("follower-trace");
     let Some(tracer) = Tracer::new(&dir, TRANSFERS) else {
         return;
