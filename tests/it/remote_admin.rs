@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Output;
 
+use kvorum_tests::access::{Denial, assert_denied};
 use kvorum_tests::cli::{Host, output, succeeded, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::http::{self, Response};
@@ -522,10 +523,8 @@ fn every_route_has_an_access_rule_on_every_listener() {
         assert_access(&member, &clients);
 
         // Rejected in the handshake, and so for every route.
-        let response = revoked.request(member.address(), "GET /admin/v1/users", &[], "");
-        response.expect_err("the user is revoked");
-        let response = retired.request(member.address(), "GET /admin/v1/keys", &[], "");
-        response.expect_err("the application is revoked");
+        assert!(!revoked.is_accepted(member.address(), "/admin/v1/users"));
+        assert!(!retired.is_accepted(member.address(), "/admin/v1/keys"));
     }
 }
 
@@ -627,7 +626,7 @@ fn administrator_revokes_own_certificate_but_not_root() {
     let error = succeeded(&boss.run("cert revoke --user root")).expect_err("nobody could undo it");
     assert!(error.contains("serial number"), "{error}");
     succeeded(&boss.run("cert revoke --user boss")).expect("the response precedes the disconnect");
-    succeeded(&boss.run("cert list")).expect_err("revoked");
+    assert_denied(Denial::Certificate, || succeeded(&boss.run("cert list")));
 }
 
 #[test]
@@ -642,7 +641,7 @@ fn without_cluster_ca_remote_administration_needs_root_role() {
                 .envs(variables.iter().copied()),
         )
     };
-    let assert_denied = |args: &[&str], advice: &str| {
+    let assert_advised = |args: &[&str], advice: &str| {
         let error = succeeded(&run(args, &[])).expect_err("denied");
         assert!(
             error.contains("permission denied") && error.contains(advice),
@@ -650,8 +649,8 @@ fn without_cluster_ca_remote_administration_needs_root_role() {
         );
     };
 
-    assert_denied(&["config", "list"], "enable authentication");
-    assert_denied(
+    assert_advised(&["config", "list"], "enable authentication");
+    assert_advised(
         &["config", "list", "--user=root:root"],
         "enable authentication",
     );
@@ -668,8 +667,8 @@ fn without_cluster_ca_remote_administration_needs_root_role() {
     );
 
     enable_auth(&member);
-    assert_denied(&["config", "list"], "--user");
-    assert_denied(
+    assert_advised(&["config", "list"], "--user");
+    assert_advised(
         &["config", "list", "--user=ann:ann"],
         "\"ann\" has neither the root role",
     );

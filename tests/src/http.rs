@@ -29,6 +29,16 @@ impl Response {
         }
     }
 
+    /// Turns any status but 200 into an error with the status line and the body.
+    pub fn ok(self) -> io::Result<Self> {
+        if self.status == 200 {
+            return Ok(self);
+        }
+
+        let status_line = self.head.lines().next().unwrap_or_default();
+        Err(io::Error::other(format!("{status_line}: {}", self.text)))
+    }
+
     /// The cookie set by the response, if any.
     pub fn cookie(&self) -> Option<&str> {
         let lines = self.head.lines();

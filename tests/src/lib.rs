@@ -5,7 +5,7 @@
 //! - [`network`] provides hosts with their own addresses, and [`cli`] runs commands on them.
 //! - [`rpc`], [`tls`] and [`http`] are the clients, [`browser`] runs scripts in Chromium, and [`s3_server`] is a backup target.
 //! - Tests poll with [`until`], find etcd with [`mod@reference`], and report missing tools with [`skip`].
-//! - [`admission`] shares the host with other tests.
+//! - [`access`] checks denials, and [`admission`] shares the host with other tests.
 //! - [`kvorum_test_support`] has the size and the seed of a run.
 //!
 //! Functions panic where a test could not continue. A failed test keeps its directory and prints the end of each log.
@@ -22,6 +22,7 @@
 //! assert_eq!(cluster.members[2].run_ok(&["get", "k"]), "k\nv\n");
 //! ```
 
+pub mod access;
 pub mod admission;
 pub mod backup;
 pub mod browser;

@@ -1,17 +1,18 @@
 //! Minimal gRPC client for the messages of `kvorum-proto`. It checks and retries nothing, so a test sees the exact
 //! responses of a server.
 
-use std::{io, marker::PhantomData, net::SocketAddr, sync::Arc};
+use std::{error::Error as _, io, marker::PhantomData, net::SocketAddr, sync::Arc};
 
 use hyper_util::rt::TokioIo;
 use kvorum_proto::etcdserverpb as pb;
 use prost::Message;
 use prost::bytes::{Buf, BufMut, Bytes};
 use rustls::{ClientConfig, pki_types::ServerName};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio_rustls::TlsConnector;
+use tokio_rustls::{TlsConnector, client::TlsStream};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http::uri::PathAndQuery;
@@ -77,10 +78,34 @@ calls! {
     "Auth/RoleRevokePermission": AuthRoleRevokePermissionRequest => AuthRoleRevokePermissionResponse,
 }
 
+/// What an HTTP/2 client sends first, with empty settings. A server responds with its own settings.
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+
+async fn open_tls(
+    address: SocketAddr,
+    config: Arc<ClientConfig>,
+) -> io::Result<TlsStream<TcpStream>> {
+    let socket = TcpStream::connect(address).await?;
+    // The endpoint's option of this name does not apply to a custom connector.
+    socket.set_nodelay(true)?;
+
+    let name = ServerName::from(address.ip());
+    TlsConnector::from(config).connect(name, socket).await
+}
+
+/// Succeeds if the server responds on a new connection.
+async fn probe_tls(address: SocketAddr, config: Arc<ClientConfig>) -> io::Result<()> {
+    let mut stream = open_tls(address, config).await?;
+    stream.write_all(HTTP2_PREFACE).await?;
+    stream.read_u8().await.map(drop)
+}
+
 /// One connection to a server.
 #[derive(Clone, Debug)]
 pub struct Rpc {
     channel: Channel,
+    /// The server and the configuration of a TLS connection.
+    tls: Option<(SocketAddr, Arc<ClientConfig>)>,
 }
 
 impl Rpc {
@@ -88,6 +113,7 @@ impl Rpc {
         let endpoint = Endpoint::from_shared(url.to_owned())?.tcp_nodelay(true);
         Ok(Self {
             channel: endpoint.connect().await?,
+            tls: None,
         })
     }
 
@@ -107,6 +133,7 @@ impl Rpc {
         let endpoint = Endpoint::from_static("http://127.0.0.1");
         Ok(Self {
             channel: endpoint.connect_with_connector(connector).await?,
+            tls: None,
         })
     }
 
@@ -115,21 +142,35 @@ impl Rpc {
         address: SocketAddr,
         config: Arc<ClientConfig>,
     ) -> Result<Self, tonic::transport::Error> {
+        let server = (address, Arc::clone(&config));
         let connector = tower::service_fn(move |_| {
-            let tls = TlsConnector::from(Arc::clone(&config));
-            async move {
-                let socket = TcpStream::connect(address).await?;
-                // The endpoint's option of this name does not apply to a custom connector.
-                socket.set_nodelay(true)?;
-                let name = ServerName::from(address.ip());
-                Ok::<_, io::Error>(TokioIo::new(tls.connect(name, socket).await?))
-            }
+            let connecting = open_tls(address, Arc::clone(&config));
+            async move { connecting.await.map(TokioIo::new) }
         });
 
         let endpoint = Endpoint::from_static("http://127.0.0.1");
         Ok(Self {
             channel: endpoint.connect_with_connector(connector).await?,
+            tls: Some(server),
         })
+    }
+
+    /// Awaits a call. If its TLS connection fails, and the server rejects a new handshake, returns that error instead.
+    ///
+    /// In TLS 1.3, the alert for a rejected certificate follows the handshake, and hyper often reports only a closed connection.
+    pub async fn with_tls_alert<T>(
+        &self,
+        call: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let result = call.await;
+
+        if let (Err(status), Some((address, config))) = (&result, &self.tls)
+            && status.source().is_some()
+        {
+            let probed = probe_tls(*address, Arc::clone(config)).await;
+            probed.map_err(|error| Status::unavailable(format!("{error:?}")))?;
+        }
+        result
     }
 
     /// Like `call`, with metadata.

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{fs, io};
 
+use kvorum_proto::etcdserverpb::RangeRequest;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject as _;
@@ -16,9 +17,10 @@ use rustls::{
     StreamOwned,
 };
 
+use crate::access::{Denial, is_served, is_served_async};
 use crate::http::{self, Response};
 use crate::rpc::Rpc;
-use crate::until::{WAIT_TIMEOUT, until};
+use crate::until::{WAIT_TIMEOUT, until, until_async};
 
 /// All certificates that a server has presented.
 #[derive(Clone, Debug, Default)]
@@ -106,6 +108,41 @@ impl Files {
         body: &str,
     ) -> io::Result<Response> {
         http::request(self.connect_http1(address)?, method_and_path, headers, body)
+    }
+
+    /// Returns `true` if a GET of this path succeeds, and `false` if the member rejects the certificate; see [`is_served`].
+    #[track_caller]
+    pub fn is_accepted(&self, address: SocketAddr, path: &str) -> bool {
+        let request = format!("GET {path}");
+        let host = format!("Host: {address}");
+        is_served(Denial::Certificate, || {
+            self.request(address, &request, &[&host], "")?.ok()
+        })
+    }
+
+    /// Returns `true` if a new gRPC connection can read the key, and `false` after this denial; see [`is_served`].
+    pub async fn can_read(&self, address: SocketAddr, key: &str, denial: Denial) -> bool {
+        let request = RangeRequest {
+            key: key.to_owned().into(),
+            ..RangeRequest::default()
+        };
+
+        is_served_async(denial, async || {
+            let rpc = self.connect(address).await?;
+            anyhow::Ok(rpc.with_tls_alert(rpc.call(request.clone())).await?)
+        })
+        .await
+    }
+
+    /// Waits until the member rejects the certificate on a new gRPC connection.
+    pub async fn wait_until_rejected(&self, address: SocketAddr) {
+        until_async(async || {
+            let is_served = self.can_read(address, "k", Denial::Certificate).await;
+            (!is_served)
+                .then_some(())
+                .ok_or("a new connection is served")
+        })
+        .await;
     }
 
     /// Opens a connection for HTTP/1.

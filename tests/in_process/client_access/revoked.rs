@@ -1,10 +1,14 @@
 //! Streams and blocking calls must end when the certificate or user of their client is revoked.
 
+use std::error::Error;
+use std::io;
 use std::time::Instant;
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::CertificateKind;
 use kvorum_proto::v3lockpb::{LockRequest, LockResponse};
+use kvorum_tests::access::{Denial, assert_denied_async, is_served_async};
+use kvorum_tests::http::Response;
 use kvorum_tests::rpc::{Duplex, Rpc};
 use kvorum_tests::until::until_async;
 use kvorum_trust::MemberCa as _;
@@ -170,25 +174,34 @@ async fn assert_revocation_closes_streams(by_user: bool) {
     let elapsed = start.elapsed();
     println!("by user {by_user}: all open streams ended after {elapsed:?}");
 
-    assert_eq!(
-        also_rpc.call(pb::PutRequest::new("k", "v")).await.is_ok(),
-        !by_user
-    );
+    let put = async || {
+        also_rpc
+            .with_tls_alert(also_rpc.call(pb::PutRequest::new("k", "v")))
+            .await
+    };
+    assert_eq!(is_served_async(Denial::Certificate, put).await, !by_user);
     let event = bob_watch.next().await.expect("bob's watch continues");
     assert!(!event.events.is_empty(), "{event:?}");
 
     wait_for_queue(&bob_rpc, 1).await;
-    assert_rejected(&cluster, &ann).await;
+    assert_rejected(&cluster, &ann, Denial::Certificate).await;
 }
 
 /// Asserts that a new connection is rejected, in the handshake or at its first call.
-async fn assert_rejected(cluster: &InProcessMember, credentials: &ClientCredentials) {
-    let tls = cluster.tls(Some(credentials), b"h2");
-    if let Ok(rpc) = Rpc::connect_tls(cluster.address, tls).await {
-        rpc.call(pb::PutRequest::new("k", "v"))
-            .await
-            .expect_err("the client is rejected");
-    }
+async fn assert_rejected(
+    cluster: &InProcessMember,
+    credentials: &ClientCredentials,
+    denial: Denial,
+) {
+    assert_denied_async(denial, async || {
+        let tls = cluster.tls(Some(credentials), b"h2");
+        let rpc = Rpc::connect_tls(cluster.address, tls).await?;
+        Ok::<_, Box<dyn Error>>(
+            rpc.with_tls_alert(rpc.call(pb::PutRequest::new("k", "v")))
+                .await?,
+        )
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -201,21 +214,22 @@ async fn revoking_user_closes_streams() {
     assert_revocation_closes_streams(true).await;
 }
 
-/// Sends one request on a keep-alive connection and returns whether it was served.
-async fn is_served(socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> bool {
-    let request = b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n";
-    if socket.write_all(request).await.is_err() {
-        return false;
-    }
+/// Sends one request on a keep-alive connection. Any status but 200 is an error.
+async fn get_health(socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
+    socket
+        .write_all(b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n")
+        .await?;
 
     let mut received = Vec::new();
     while !received.ends_with(b"}") {
-        if !matches!(socket.read_buf(&mut received).await, Ok(1..)) {
-            return false;
+        if expect_end("a response", socket.read_buf(&mut received)).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
 
-    received.starts_with(b"HTTP/1.1 200")
+    Response::read(&String::from_utf8_lossy(&received))
+        .ok()
+        .map(drop)
 }
 
 /// When etcd had a second listener, it checked the revocation list on only one of them.
@@ -238,21 +252,25 @@ async fn ghsa_3wh4_j44w_pg92_every_listener_rejects_revoked_certificate() {
         let mut socket = InProcessMember::raw_at(address, ann_tls.clone())
             .await
             .expect("the client is accepted");
-        assert!(is_served(&mut socket).await, "{address}");
+        get_health(&mut socket).await.expect("ann is served");
         open.push(socket);
     }
 
     cluster.revoke_certificate(&ann).await;
     for (address, mut socket) in all.into_iter().zip(open) {
-        let served = expect_end("a connection", is_served(&mut socket)).await;
-        assert!(!served, "{address}: the open connection");
-        if let Ok(mut socket) = InProcessMember::raw_at(address, ann_tls.clone()).await {
-            assert!(!is_served(&mut socket).await, "{address}: a new connection");
-        }
+        assert_denied_async(Denial::ClosedConnection, async || {
+            get_health(&mut socket).await
+        })
+        .await;
+        assert_denied_async(Denial::Certificate, async || {
+            get_health(&mut InProcessMember::raw_at(address, ann_tls.clone()).await?).await
+        })
+        .await;
+
         let mut socket = InProcessMember::raw_at(address, bob_tls.clone())
             .await
             .expect("the client is accepted");
-        assert!(is_served(&mut socket).await, "{address}: bob is unaffected");
+        get_health(&mut socket).await.expect("bob is unaffected");
     }
 }
 
@@ -260,16 +278,19 @@ async fn ghsa_3wh4_j44w_pg92_every_listener_rejects_revoked_certificate() {
 #[tokio::test]
 async fn revocation_takes_effect_immediately() {
     let cluster = InProcessMember::start().await;
-    for round in 0..40 {
+    for _ in 0..40 {
         let credentials = cluster.application("ann").await;
         let rpc = cluster.rpc(Some(&credentials)).await;
         rpc.call(pb::PutRequest::new("k", "v"))
             .await
             .expect("served");
         cluster.revoke_certificate(&credentials).await;
-        // Any error will do, as the connection may have ended by then.
-        let response = rpc.call(pb::PutRequest::new("k", "v")).await;
-        assert!(response.is_err(), "round {round}: {response:?}");
+
+        let put = async || {
+            rpc.with_tls_alert(rpc.call(pb::PutRequest::new("k", "v")))
+                .await
+        };
+        assert_denied_async(Denial::Certificate, put).await;
     }
 }
 
@@ -281,12 +302,12 @@ async fn unrevoke_of_user_and_serial_restores_access() {
     let cluster = InProcessMember::start().await;
     let credentials = cluster.application("ann").await;
     cluster.revoke_user("ann").await;
-    assert_rejected(&cluster, &credentials).await;
+    assert_rejected(&cluster, &credentials, Denial::Certificate).await;
 
     let ca = cluster.handle.ca();
     let allowed = CaChange::Unrevoke(Subject::User("ann".into()));
     ca.change("test", allowed).await.expect("allowed");
-    assert_rejected(&cluster, &credentials).await;
+    assert_rejected(&cluster, &credentials, Denial::Certificate).await;
 
     let state = ca.state();
     let key = state.client_keys.values().find(|key| key.user == "ann");
@@ -320,12 +341,19 @@ async fn certificate_expiry_closes_streams() {
         .expect_err("ended");
     assert_eq!(status.code(), Code::Unavailable, "clients must reconnect");
     assert!(status.message().contains("expired"), "{status}");
-    assert_rejected(&cluster, &credentials).await;
+    assert_rejected(&cluster, &credentials, Denial::ExpiredCertificate).await;
 }
 
 /// A removed member still has a valid certificate for a while, so it must not grant client access.
 #[tokio::test]
 async fn rejects_member_certificate_as_client() {
     let cluster = InProcessMember::start().await;
-    assert_rejected(&cluster, &cluster.node()).await;
+
+    // The certificate passes the handshake, so the member sends no alert.
+    assert_rejected(&cluster, &cluster.node(), Denial::ClosedConnection).await;
+
+    let rpc = cluster.rpc(Some(&cluster.application("ann").await)).await;
+    rpc.call(pb::PutRequest::new("k", "v"))
+        .await
+        .expect("a client is served");
 }

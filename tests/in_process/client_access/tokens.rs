@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use kvorum_proto::{authpb, etcdserverpb as pb, kvorumpb::CertificateKind};
+use kvorum_tests::access::{Denial, assert_denied, assert_denied_async};
 use kvorum_tests::rpc::Rpc;
 use tonic::{
     Code, Status,
@@ -127,8 +128,11 @@ async fn token_does_not_bypass_revoked_certificate() {
     let bob = log_in(&rpc, "bob").await.expect("known");
     let mut watch = open_watch(&rpc, bob.clone()).await;
     cluster.revoke_certificate(&credentials).await;
-    rpc.with(&bob, get()).await.expect_err("revoked");
-    expect_end("a watch", watch.next())
-        .await
-        .expect_err("ended");
+    assert_denied_async(Denial::Certificate, async || {
+        rpc.with_tls_alert(rpc.with(&bob, get())).await
+    })
+    .await;
+
+    let ended = expect_end("a watch", watch.next()).await;
+    assert_denied(Denial::Certificate, || ended.as_ref());
 }

@@ -1,10 +1,12 @@
 //! Regression tests for the API-level bug classes in etcd's security advisories, named by CVE or issue number.
 
+use std::error::Error;
 use std::{fs, path::Path, sync::Arc};
 
 use aws_lc_rs::hmac;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use kvorum_proto::{Method, etcdserverpb as pb};
+use kvorum_tests::access::{Denial, assert_denied_async};
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::{Raw, Rpc};
 use rustls::{ClientConfig, pki_types::ServerName};
@@ -185,15 +187,13 @@ async fn rejects_certificate_from_foreign_ca() {
     let member = AuthTestServer::start("auth-foreign", &[]);
     let dir = TestDir::new("auth-foreign-authority");
     let foreign = Authority::new(dir.path()).client_of(ROOT, &member.authority);
-    let rpc = Rpc::connect_tls(member.server.address(), foreign).await;
 
-    // In TLS 1.3 the client only sees the failure on its first call.
-    if let Ok(rpc) = rpc {
-        let response = rpc.with(&MetadataMap::new(), pb::StatusRequest {}).await;
-        let rejected = response.expect_err("the certificate is rejected");
-        // The connection closed before the server handled the request.
-        assert!(!rejected.message().contains("etcdserver"), "{rejected}");
-    }
+    // In TLS 1.3 the client only sees the failure on its first call. Both CAs have the same name.
+    assert_denied_async(Denial::Signature, async || {
+        let rpc = Rpc::connect_tls(member.server.address(), foreign.clone()).await?;
+        Ok::<_, Box<dyn Error>>(rpc.with_tls_alert(rpc.call(pb::StatusRequest {})).await?)
+    })
+    .await;
 }
 
 /// Signs a JWT with arbitrary claims.
@@ -262,9 +262,7 @@ async fn issue_15676_rejects_incomplete_jwt() {
         b"another",
         &json!({"username": "root", "revision": revision}),
     );
-    auth_status(&forged)
-        .await
-        .expect_err("the signature is invalid");
+    assert_denied_async(Denial::Token, async || auth_status(&forged).await).await;
 
     // A token issued before an auth change is stale. Clients reauthenticate on this error.
     let range = pb::RangeRequest {

@@ -1,15 +1,11 @@
 //! A client that loses its permission while it waits for a lock must get an error.
 
-use std::time::Duration;
-
 use kvorum_proto::{METHODS, etcdserverpb as pb, v3electionpb as election, v3lockpb as lock};
 use kvorum_tests::rpc::Rpc;
-use kvorum_tests::until::until_async;
+use kvorum_tests::until::{WAIT_TIMEOUT, until_async};
 use tonic::{Code, Status, metadata::MetadataMap};
 
 use super::{AuthTestServer, ROOT, enable_auth, log_in, with_token};
-
-const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// etcd's lock and election services report every error with the code Unknown.
 fn assert_denied(status: &Status) {

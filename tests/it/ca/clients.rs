@@ -2,7 +2,8 @@
 
 use std::process::{Command, Output};
 
-use kvorum_tests::cli::{TIMEOUT_FLAGS, text};
+use kvorum_tests::access::{Denial, assert_denied};
+use kvorum_tests::cli::{TIMEOUT_FLAGS, succeeded, text};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
@@ -50,8 +51,9 @@ fn etcdctl_authenticates_by_certificate_or_password() {
     assert!(rejected.contains("permission denied"), "{rejected}");
 
     // A valid certificate for a user that does not exist.
-    let denied = member.etcdctl(&unknown_user, &["get", "/app/a"]);
-    assert!(!denied.status.success(), "{}", text(&denied));
+    assert_denied(Denial::Permission, || {
+        succeeded(&member.etcdctl(&unknown_user, &["get", "/app/a"]))
+    });
 
     // A password takes precedence over the certificate.
     let password = ["--user", "app:secret of app"];

@@ -1,11 +1,12 @@
 //! Users whose keys are in the configuration file. The unit tests of `core` cover the orders of edits.
 
-use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 use std::sync::Arc;
+use std::{fs, io};
 
 use kvorum_pki::{KeyPair, declared_certificate};
+use kvorum_tests::access::{Denial, assert_denied, is_served};
 use kvorum_tests::cli::{output, succeeded, text};
 use kvorum_tests::http::{self, Response};
 use kvorum_tests::member::Member;
@@ -65,14 +66,14 @@ impl User {
         succeeded(&output(&mut self.command(host, args)))
     }
 
-    fn is_served(&self, host: &Member) -> bool {
-        is_served(host, &self.files(host))
+    fn is_accepted(&self, host: &Member) -> bool {
+        self.files(host).is_accepted(host.address(), "/metrics")
     }
 
     #[track_caller]
-    fn wait_served(&self, host: &Member, expected: bool) {
+    fn wait_accepted(&self, host: &Member, expected: bool) {
         until(|| {
-            (self.is_served(host) == expected)
+            (self.is_accepted(host) == expected)
                 .then_some(())
                 .ok_or(self.name)
         });
@@ -96,11 +97,6 @@ impl User {
         );
         format!("Cookie: {}", response.cookie().expect("a session"))
     }
-}
-
-fn is_served(host: &Member, files: &Files) -> bool {
-    let response = files.request(host.address(), "GET /metrics", &[], "");
-    response.is_ok_and(|response| response.status == 200)
 }
 
 fn browse(host: &Member, request: &str, header: &str, body: &str) -> Response {
@@ -149,7 +145,7 @@ fn reload(host: &Member) {
 }
 
 /// Presents the certificate of `files`, and signs the handshake with the key of `signer`.
-fn is_served_with_other_key(host: &Member, files: &Files, signer: &Files) -> bool {
+fn request_with_key(host: &Member, files: &Files, signer: &Files) -> io::Result<Response> {
     let key = PrivateKeyDer::from_pem_file(&signer.key).expect("a key");
     let key = any_supported_type(&key).expect("a P-256 key");
     let certified = CertifiedKey::new(certificates(&files.cert), key);
@@ -161,8 +157,7 @@ fn is_served_with_other_key(host: &Member, files: &Files, signer: &Files) -> boo
     let tls = ClientConnection::new(Arc::new(config), name).expect("a valid configuration");
 
     let socket = TcpStream::connect(host.address()).expect("the member listens");
-    let response = http::request(StreamOwned::new(tls, socket), "GET /version", &[], "");
-    response.is_ok_and(|response| response.status == 200)
+    http::request(StreamOwned::new(tls, socket), "GET /version", &[], "")?.ok()
 }
 
 #[test]
@@ -188,16 +183,18 @@ fn one_key_works_at_two_sites_until_its_section_is_deleted() {
     for site in [&hosts[1], &other_site] {
         until(|| carol.run(site, &["config", "set", "log-level=info"]));
         until(|| deploy.run(site, &["put", "/config/price", "7"]));
-        deploy
-            .run(site, &["put", "/other", ""])
-            .expect_err("outside of its prefix");
-        assert!(monitor.is_served(site));
+        assert_denied(Denial::Permission, || {
+            deploy.run(site, &["put", "/other", ""])
+        });
+        assert!(monitor.is_accepted(site));
     }
 
     // Only the key counts.
     let (own, other) = (carol.files(&hosts[1]), deploy.files(&hosts[1]));
-    assert!(is_served_with_other_key(&hosts[1], &own, &own));
-    assert!(!is_served_with_other_key(&hosts[1], &own, &other));
+    request_with_key(&hosts[1], &own, &own).expect("it has the key");
+    assert_denied(Denial::Signature, || {
+        request_with_key(&hosts[1], &own, &other)
+    });
     let key = KeyPair::from_pem(&fs::read(&other.key).expect("exists")).expect("is valid");
     let renamed = declared_certificate(&key, "carol").expect("signs");
     fs::write(&other.cert, renamed).expect("writes");
@@ -208,8 +205,8 @@ fn one_key_works_at_two_sites_until_its_section_is_deleted() {
 
     let session = carol.sign_in(&hosts[1]);
     let unused_code = carol.login_code(&hosts[1]);
-    let is_signed_in = |host| browse(host, "GET /admin/v1/overview", &session, "").status == 200;
-    assert!(is_signed_in(&hosts[1]));
+    let use_session = |host| browse(host, "GET /admin/v1/overview", &session, "").ok();
+    use_session(&hosts[1]).expect("the session is valid");
     let watch = carol.command(&hosts[1], &["watch", "/config/price", "--rev=1"]);
     let mut watch = Process::spawn(watch, "watch");
     watch.wait_log(|line| line.contains("/config/price"));
@@ -219,24 +216,24 @@ fn one_key_works_at_two_sites_until_its_section_is_deleted() {
     reload(&hosts[0]);
     assert!(!watch.wait_exit().success());
     for host in &hosts {
-        carol.wait_served(host, false);
+        carol.wait_accepted(host, false);
     }
-    assert!(!is_signed_in(&hosts[1]));
-    assert!(carol.is_served(&other_site) && deploy.is_served(&hosts[1]));
+    assert_denied(Denial::Session, || use_session(&hosts[1]));
+    assert!(carol.is_accepted(&other_site) && deploy.is_accepted(&hosts[1]));
     wait_status(&hosts[1], &["User declared differently", "deleted on a"]);
 
     // The spare has reported its file once it names the difference.
     wipe(&mut hosts[2]);
     hosts[2].spawn();
     hosts[2].wait_log(|line| line.contains("the section was deleted on a"));
-    assert!(hosts.iter().all(|host| !carol.is_served(host)));
-    assert!(monitor.is_served(&hosts[2]));
+    assert!(hosts.iter().all(|host| !carol.is_accepted(host)));
+    assert!(monitor.is_accepted(&hosts[2]));
 
     // The member recognizes the edit across a restart. Sessions and links stay ended.
     hosts[0].stop();
     configure(&hosts[0], &hosts, "/shop/", &all);
     hosts[0].spawn();
-    carol.wait_served(&hosts[1], true);
+    carol.wait_accepted(&hosts[1], true);
     assert_eq!(
         browse(&hosts[1], "GET /admin/v1/overview", &session, "").status,
         401
@@ -254,7 +251,7 @@ fn observer_reads_the_state_and_no_key() {
     let olga = User::generate(&host, "olga", "--access=observer");
     write_file(&host, &olga.section);
     host.start();
-    olga.wait_served(&host, true);
+    olga.wait_accepted(&host, true);
     host.run_ok(&["put", "/hidden/name", "value"]);
     host.run_ok(&["keys", "delete-prefix", "/hidden/", "--yes"]);
 
@@ -298,11 +295,7 @@ fn observer_reads_the_state_and_no_key() {
         "admin reset",
     ] {
         let args: Vec<_> = line.split(' ').collect();
-        let error = olga.run(&host, &args).expect_err(line);
-        assert!(
-            error.contains("permission denied") || error.contains("only administrators"),
-            "{line}: {error}"
-        );
+        assert_denied(Denial::Permission, || olga.run(&host, &args));
     }
 }
 
@@ -317,7 +310,7 @@ fn only_the_file_and_a_revocation_change_a_declared_user() {
 
     write_file(&host, &carol.section);
     host.start();
-    carol.wait_served(&host, true);
+    carol.wait_accepted(&host, true);
     for line in [
         "user delete carol",
         "user revoke-role carol root",
@@ -335,7 +328,7 @@ fn only_the_file_and_a_revocation_change_a_declared_user() {
     );
     reload(&host);
     host.wait_log(|line| line.contains("line 3): invalid public-key"));
-    assert!(carol.is_served(&host));
+    assert!(carol.is_accepted(&host));
 
     // Both sections arrive in one report, so bob's is applied once carol is an observer.
     host.run_ok(&["user", "add", "bob", "--no-password"]);
@@ -343,20 +336,21 @@ fn only_the_file_and_a_revocation_change_a_declared_user() {
     write_file(&host, &format!("{demoted}{}", bob.section));
     reload(&host);
     until(|| {
-        carol
-            .run(&host, &["cert", "list"])
-            .err()
+        let is_administrator =
+            is_served(Denial::Permission, || carol.run(&host, &["cert", "list"]));
+        (!is_administrator)
+            .then_some(())
             .ok_or("is an administrator")
     });
-    assert!(!bob.is_served(&host));
+    assert!(!bob.is_accepted(&host));
     host.run_ok(&["user", "delete", "bob"]);
-    bob.wait_served(&host, true);
+    bob.wait_accepted(&host, true);
 
     carol.login_code(&host);
     bob.run(&host, &["cert", "revoke", "--user", "carol"])
         .expect("it is listed");
     host.run_ok(&["cert", "unrevoke", "--user", "carol"]);
-    assert!(!carol.is_served(&host));
+    assert!(!carol.is_accepted(&host));
     assert!(!text(&host.run_cli(&["user", "list"])).contains("carol"));
     let access = host.run_ok(&["access"]);
     assert!(!access.contains("carol"), "{access}");
@@ -372,5 +366,5 @@ fn sections_wait_for_feature_level_4() {
     host.start();
 
     wait_status(&host, &["User not set up", "feature level 4"]);
-    assert!(!carol.is_served(&host));
+    assert!(!carol.is_accepted(&host));
 }

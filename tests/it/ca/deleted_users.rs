@@ -3,17 +3,13 @@
 use std::fs::File;
 
 use kvorum_pki::Serial;
+use kvorum_tests::access::{Denial, assert_denied};
 use kvorum_tests::cli::{output, succeeded, text, token_of};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, write_private};
 use kvorum_tests::tls::{Files, certificates};
 use kvorum_tests::until::until;
 use serde_json::Value;
-
-fn is_served(member: &Member, files: &Files) -> bool {
-    let response = files.request(member.address(), "GET /version", &[], "");
-    response.is_ok_and(|response| response.status == 200)
-}
 
 fn revocations(member: &Member) -> Vec<Value> {
     let status = member.admin("GET /admin/v1/ca", None).body;
@@ -41,8 +37,10 @@ fn etcd_deletion_ends_all_access_under_the_name() {
     let token = member.run_ok(&["admin", "add", "guest", "--remote"]);
 
     let delete = |user| succeeded(&member.etcdctl(&ops, &["user", "delete", user]));
-    succeeded(&member.etcdctl(&shop, &["user", "delete", "ada"])).expect_err("no administrator");
-    assert!(is_served(&member, &ada));
+    assert_denied(Denial::Permission, || {
+        succeeded(&member.etcdctl(&shop, &["user", "delete", "ada"]))
+    });
+    assert!(ada.is_accepted(member.address(), "/version"));
 
     for user in ["ada", "eve", "guest", "root"] {
         assert_eq!(delete(user), Ok(format!("User {user} deleted\n")));
@@ -63,7 +61,8 @@ fn etcd_deletion_ends_all_access_under_the_name() {
     member.run_ok(&["user", "add", "shop", "--no-password"]);
     member.run_ok(&["user", "grant-role", "shop", "app:shop"]);
     let namesake = member.issue(&dir.path().join("new"), "shop", &[]);
-    let served = |all: [&Files; 3]| all.map(|files| is_served(&member, files));
+    let served =
+        |all: [&Files; 3]| all.map(|files| files.is_accepted(member.address(), "/version"));
     assert_eq!(served([&ada, &no_user, &shop]), [false; 3]);
     assert_eq!(
         served([&namesake, &declared, &member.admin_files()]),
@@ -117,7 +116,7 @@ fn key_of_a_deleted_user_is_never_reinstated() {
     for ((files, serial), is_by_administrator) in old.iter().zip([false, true, true]) {
         let error = unrevoke(serial).expect_err("it would open the namesake's keys");
         assert!(error.contains("its user was deleted"), "{error}");
-        assert!(!is_served(&member, files));
+        assert!(!files.is_accepted(member.address(), "/version"));
 
         let revocation = find(serial);
         assert_eq!(revocation["subject"], "shop");
@@ -127,7 +126,7 @@ fn key_of_a_deleted_user_is_never_reinstated() {
 
     assert!(find(&namesake_serial)["permanent"].is_null());
     unrevoke(&namesake_serial).expect("its user exists");
-    assert!(is_served(&member, &namesake));
+    assert!(namesake.is_accepted(member.address(), "/version"));
 }
 
 #[test]

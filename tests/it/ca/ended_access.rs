@@ -156,9 +156,7 @@ fn deleted_administrator_loses_all_access_and_a_refused_deletion_ends_none() {
         let body = json!({"delete_user": {"name": name}}).to_string();
         admin_status(&member, &ada, "POST /admin/v1/users/change", &body)
     };
-    let has_access = |files: &Files| {
-        admin_status(&member, files, "GET /admin/v1/users", "").is_ok_and(|status| status == 200)
-    };
+    let has_access = |files: &Files| files.is_accepted(member.address(), "/admin/v1/users");
 
     for (name, status) in [("root", 409), ("shop", 409), ("unknown", 404)] {
         assert_eq!(delete(name).ok(), Some(status), "{name}");

@@ -5,27 +5,21 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use kvorum_proto::etcdserverpb::AuthenticateRequest;
+use kvorum_tests::access::{Denial, is_served_async};
 use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::{Host, output, run_cli, succeeded};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::tls::Files;
-use kvorum_tests::until::{until, until_async};
+use kvorum_tests::until::until;
 
 use super::theft::lock_out;
-use crate::support::compare::get;
 
-/// Returns `true` if the holder of a certificate may read a key.
+/// Returns `true` if the holder of a certificate reads a key, and `false` if the member rejects the certificate.
 async fn reads(member: &Member, files: &Files, key: &str) -> bool {
-    match files.connect(member.address()).await {
-        Ok(rpc) => rpc.call(get(key)).await.is_ok(),
-        Err(_) => false,
-    }
-}
-
-async fn wait_until_denied(member: &Member, files: &Files, key: &str) {
-    let is_denied = async || (!reads(member, files, key).await).then_some(());
-    until_async(async || is_denied().await.ok_or("still has access")).await;
+    files
+        .can_read(member.address(), key, Denial::Certificate)
+        .await
 }
 
 fn run(member: &Member, args: &[&str]) -> String {
@@ -63,7 +57,8 @@ async fn signs_in(member: &Member, user: &str, password: &str) -> bool {
         password: password.to_owned(),
     };
     let rpc = member.admin_files().connect(member.address()).await;
-    rpc.expect("is accepted").call(request).await.is_ok()
+    let rpc = rpc.expect("is accepted");
+    is_served_async(Denial::Password, async || rpc.call(request.clone()).await).await
 }
 
 fn set_password(member: &Member, user: &str, password: &str) {
@@ -138,13 +133,14 @@ impl BackedUpMember {
     async fn assert_ended(&self) {
         let member = &self.member;
         assert!(reads(member, &self.till, "/till/").await);
-        for (files, key) in [
-            (&self.till, "/payroll/"),
-            (&self.till, "/later/"),
-            (&self.leaked, "k"),
-            (&self.gone, "k"),
+        for (files, key, denial) in [
+            (&self.till, "/payroll/", Denial::Permission),
+            (&self.till, "/later/", Denial::Permission),
+            (&self.leaked, "k", Denial::Certificate),
+            (&self.gone, "k", Denial::Certificate),
         ] {
-            assert!(!reads(member, files, key).await, "{:?}", files.cert);
+            let is_served = files.can_read(member.address(), key, denial).await;
+            assert!(!is_served, "{:?}", files.cert);
         }
         for password in ["leaked-password", "the-new-password"] {
             assert!(!signs_in(member, "root", password).await, "{password}");
@@ -512,7 +508,7 @@ async fn snapshot_restore_records_the_later_keys_of_applications() {
     listed.retain(|serial| *serial != first);
     assert_eq!(listed.len(), 1, "{listed:?}");
     run(&member, &["cert", "revoke", &listed[0]]);
-    wait_until_denied(&member, &later, "k").await;
+    later.wait_until_rejected(member.address()).await;
 }
 
 /// Recovers from the only voter of a cluster, which is possible once it is fenced.
@@ -613,7 +609,7 @@ async fn no_way_back_undoes_a_lockout() {
 
     member.data_dir = reverted;
     member.start();
-    wait_until_denied(&member, &stolen, "k").await;
+    stolen.wait_until_rejected(member.address()).await;
     let events = || run(&member, &["events"]);
     until(|| {
         events()

@@ -1,15 +1,17 @@
 //! Removal of a member whose administrator certificate has been stolen: from then on all members must reject the
 //! certificate, also on open connections, and a root rotation must not wait for the removed member.
 
-use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Instant;
+use std::{fs, io};
 
 use kvorum_pki::Serial;
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::access::{Denial, assert_denied_async, is_served};
 use kvorum_tests::cli::text;
 use kvorum_tests::cluster::Cluster;
+use kvorum_tests::http::Response;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_ports};
 use kvorum_tests::rpc::{Duplex, Rpc};
@@ -23,8 +25,8 @@ use crate::support::compare::{get, put};
 const SIGN_IN: &str = "POST /admin/v1/login/certificate";
 const METRICS: &str = "GET /metrics";
 
-/// Sends a request and returns the status line, or `None` if there is no response.
-fn status(at: SocketAddr, files: &Files, request_line: &str) -> Option<u16> {
+/// Sends a request as the console's own page would.
+fn send(at: SocketAddr, files: &Files, request_line: &str) -> io::Result<Response> {
     let host = format!("Host: {at}");
     let origin = format!("Origin: https://{at}");
     let headers = [
@@ -33,11 +35,7 @@ fn status(at: SocketAddr, files: &Files, request_line: &str) -> Option<u16> {
         "X-Kvorum: 1",
         "Content-Type: application/json",
     ];
-    Some(files.request(at, request_line, &headers, "{}").ok()?.status)
-}
-
-fn is_served(at: SocketAddr, files: &Files, request_line: &str) -> bool {
-    status(at, files, request_line) == Some(200)
+    files.request(at, request_line, &headers, "{}")?.ok()
 }
 
 /// Copies a member's admin certificate, key and roots.
@@ -78,15 +76,6 @@ async fn watch(rpc: &Rpc) -> tokio::task::JoinHandle<Instant> {
         }
         Instant::now()
     })
-}
-
-/// Waits until new connections with these files are rejected.
-async fn wait_until_rejected(at: SocketAddr, files: &Files) {
-    until_async(async || match files.connect(at).await {
-        Ok(rpc) if rpc.call(get("k")).await.is_ok() => Err("still accepted"),
-        _ => Ok(()),
-    })
-    .await;
 }
 
 async fn wait_for_ca_status(member: &Member, part: &str) -> String {
@@ -172,11 +161,7 @@ async fn removal_revokes_admin_certificate() {
     }
 
     for (at, request_line) in [(console, SIGN_IN), (metrics, METRICS)] {
-        assert!(
-            is_served(at, &copy, request_line),
-            "{request_line}: {:?}",
-            status(at, &copy, request_line)
-        );
+        send(at, &copy, request_line).expect(request_line);
     }
 
     remove_third(&cluster).await;
@@ -185,27 +170,26 @@ async fn removal_revokes_admin_certificate() {
     for (watch_task, rpc) in open {
         let at = tokio::time::timeout(WAIT_TIMEOUT, watch_task).await;
         ended.push(at.expect("the watch ends").expect("no panic"));
-        let call = rpc.call(get("k")).await.expect_err("an open connection");
-        println!("on an open connection: {call}");
+        assert_denied_async(Denial::Certificate, async || {
+            rpc.with_tls_alert(rpc.call(get("k"))).await
+        })
+        .await;
     }
 
     for member in &cluster.members[..2] {
-        wait_until_rejected(member.address(), &copy).await;
+        copy.wait_until_rejected(member.address()).await;
     }
 
     for (at, request_line) in [(console, SIGN_IN), (metrics, METRICS)] {
         until_async(async || {
-            if is_served(at, &copy, request_line) {
+            if is_served(Denial::Certificate, || send(at, &copy, request_line)) {
                 Err(request_line)
             } else {
                 Ok(())
             }
         })
         .await;
-        assert!(
-            is_served(at, &valid, request_line),
-            "another member's certificate: {request_line}"
-        );
+        send(at, &valid, request_line).expect("another member's certificate is accepted");
     }
 
     println!(
@@ -232,5 +216,5 @@ async fn removal_revokes_admin_certificate() {
     // The key's record outlives its root, and so must the revocation.
     cluster.members[0].run_ok(&["ca", "rotate"]);
     wait_for_ca_status(&cluster.members[0], "no rotation in progress").await;
-    wait_until_rejected(cluster.members[0].address(), &copy).await;
+    copy.wait_until_rejected(cluster.members[0].address()).await;
 }

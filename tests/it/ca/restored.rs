@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use kvorum_tests::access::Denial;
 use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::{output, run_cli, succeeded, text};
 use kvorum_tests::member::Member;
@@ -12,13 +13,6 @@ use kvorum_tests::until::until;
 
 use super::theft::lock_out;
 use crate::support::compare::{get, put};
-
-async fn is_served(member: &Member, files: &Files) -> bool {
-    match files.connect(member.address()).await {
-        Ok(rpc) => rpc.call(get("k")).await.is_ok(),
-        Err(_) => false,
-    }
-}
 
 fn restore(from: &Path, member: &Member, pki: Option<&Path>) -> String {
     let mut args = vec!["restore", "--from", from.to_str().expect("UTF-8")];
@@ -78,12 +72,16 @@ async fn client_certificates_survive_restore() {
     let found = rpc.call(get("k")).await.expect("served");
     assert_eq!(found.kvs[0].value, "before");
     assert!(
-        !is_served(&member, &revoked).await,
+        !revoked
+            .can_read(member.address(), "k", Denial::Certificate)
+            .await,
         "the revocation is preserved"
     );
 
     assert!(
-        !is_served(&member, &admin).await,
+        !admin
+            .can_read(member.address(), "k", Denial::Certificate)
+            .await,
         "the old host is no member"
     );
 
@@ -99,9 +97,15 @@ async fn client_certificates_survive_restore() {
     let output = restore(&file, &member, None);
     assert!(output.contains("--pki-dir"), "{output}");
 
+    // With its old roots, the client would reject the member first.
     member.start();
+    let app = Files {
+        roots: member.pki("ca.pem"),
+        ..app
+    };
     assert!(
-        !is_served(&member, &app).await,
+        !app.can_read(member.address(), "k", Denial::Certificate)
+            .await,
         "the certificate is from the old CA"
     );
     let own = member.admin_files().connect(member.address()).await;
@@ -177,7 +181,9 @@ async fn restore_keeps_later_revocations() {
         "before"
     );
     assert!(
-        !is_served(&member, &thief).await,
+        !thief
+            .can_read(member.address(), "k", Denial::Certificate)
+            .await,
         "the revocation is applied"
     );
 
@@ -192,13 +198,23 @@ async fn restore_keeps_later_revocations() {
     old.data_dir = image;
     old.start();
     until(|| succeeded(&old.run_cli(&["backup", "now"])));
-    assert!(!is_served(&old, &thief).await);
+    assert!(
+        !thief
+            .can_read(old.address(), "k", Denial::Certificate)
+            .await
+    );
     old.stop();
 
     let mut member = Member::with_ca(&dir, "reverted");
     restore_backups(&member, &[]).expect("restores");
     member.start();
-    assert!(is_served(&member, &app).await && !is_served(&member, &thief).await);
+    assert!(
+        app.can_read(member.address(), "k", Denial::Certificate)
+            .await
+            && !thief
+                .can_read(member.address(), "k", Denial::Certificate)
+                .await
+    );
 }
 
 #[test]

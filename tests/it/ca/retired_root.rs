@@ -5,7 +5,10 @@ use std::io::Read as _;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 
-use kvorum_pki::{CertificateSubject, KeyPair, KeyPairChain, TrustStore, Validity, csr, tls};
+use kvorum_pki::{
+    CertificateSubject, KeyPair, KeyPairChain, TrustDomain, TrustStore, Validity, csr, tls,
+};
+use kvorum_tests::access::{Denial, is_served};
 use kvorum_tests::cli::{run_cli, succeeded};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_port, write_private};
@@ -15,24 +18,22 @@ use kvorum_types::Timestamp;
 use rustls::{ClientConnection, StreamOwned};
 
 use super::clock_skew::with_known_authority;
-use super::known_ca::{DAY, KnownCa};
+use super::known_ca::DAY;
 
-fn is_served(at: SocketAddr, files: &Files, path: &str) -> bool {
-    let host = format!("Host: {at}");
-    let response = files.request(at, &format!("GET {path}"), &[&host], "");
-    response.is_ok_and(|response| response.status == 200)
-}
-
-/// Returns `true` if the member completes the handshake of a peer, after which it sends its HTTP/2 settings.
-fn accepts_peer(member: &Member, ca: &KnownCa, peer: &KeyPairChain) -> bool {
-    let trust = TrustStore::new(ca.domain, certificates(&member.pki("ca.pem")));
+/// Returns `true` if the member completes the handshake of a peer, and `false` if it rejects the certificate.
+pub(super) fn accepts_peer(member: &Member, domain: TrustDomain, peer: &KeyPairChain) -> bool {
+    let trust = TrustStore::new(domain, certificates(&member.pki("ca.pem")));
     let configs = tls::peer_tls_configs(peer, Arc::new(trust)).expect("valid");
     let at = member.peer_address();
-    let connection = ClientConnection::new(configs.client, at.ip().into()).expect("valid");
-    let socket = TcpStream::connect(at).expect("listening");
-    socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("valid");
-    let mut stream = StreamOwned::new(connection, socket);
-    stream.read_exact(&mut [0]).is_ok()
+
+    is_served(Denial::Certificate, || {
+        let connection = ClientConnection::new(configs.client.clone(), at.ip().into());
+        let socket = TcpStream::connect(at)?;
+        socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
+
+        // After the handshake, the member sends its HTTP/2 settings.
+        StreamOwned::new(connection.expect("valid"), socket).read_exact(&mut [0])
+    })
 }
 
 #[test]
@@ -57,25 +58,30 @@ fn rotation_rejects_forgeries_and_keeps_recorded_keys() {
 
     // A forgery must not even get past the handshake of a renewal.
     let reaches_renewal = |member: &Member| {
-        let request = csr::create(&KeyPair::generate().expect("random")).expect("signed");
         let addresses = [member.address().to_string()];
         let roots = certificates(&app.roots);
-        let renewed = kvorum_trust::renew(&forged, &roots, &addresses, request, true);
-        let error = renewed.expect_err("not listed").to_string();
-        error.contains("expired too long ago")
+        is_served(Denial::Certificate, || {
+            let request = csr::create(&KeyPair::generate().expect("random")).expect("signed");
+            let renewed = kvorum_trust::renew(&forged, &roots, &addresses, request, true);
+            let error = renewed.expect_err("not listed").to_string();
+            error
+                .contains("expired too long ago")
+                .then_some(())
+                .ok_or(error)
+        })
     };
     let forgeries = |member: &Member| {
         [
-            is_served(member.address(), &admin, "/admin/v1/ca"),
-            is_served(console, &admin, "/"),
-            accepts_peer(member, &ca, &peer),
+            admin.is_accepted(member.address(), "/admin/v1/ca"),
+            admin.is_accepted(console, "/"),
+            accepts_peer(member, ca.domain, &peer),
             reaches_renewal(member),
         ]
     };
     assert_eq!(forgeries(&member), [true; 4]);
     let own = fs::read(member.pki("node.pem")).expect("exists");
     let own = KeyPairChain::from_pem(&own).expect("valid");
-    assert!(accepts_peer(&member, &ca, &own));
+    assert!(accepts_peer(&member, ca.domain, &own));
 
     member.run_ok(&["ca", "rotate"]);
     until(|| {
@@ -84,12 +90,12 @@ fn rotation_rejects_forgeries_and_keeps_recorded_keys() {
         is_done.then_some(()).ok_or(status)
     });
     assert_eq!(forgeries(&member), [false; 4]);
-    assert!(is_served(member.address(), &app, "/version"));
+    assert!(app.is_accepted(member.address(), "/version"));
 
     member.kill();
     member.start();
     assert_eq!(forgeries(&member), [false; 4]);
-    assert!(is_served(member.address(), &app, "/version"));
+    assert!(app.is_accepted(member.address(), "/version"));
 
     let out_dir = format!("--out-dir={}", app_dir.display());
     succeeded(&run_cli(dir.path(), &["app", "renew", "app", &out_dir])).expect("on record");

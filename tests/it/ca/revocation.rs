@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use kvorum_pki::Serial;
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::access::{Denial, assert_denied, is_served};
 use kvorum_tests::cli::{run_cli, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
@@ -114,9 +115,11 @@ fn http_config(files: &Files) -> Arc<ClientConfig> {
 /// Reads in a loop on one connection. The thread returns the time at which it was closed.
 fn read_until_closed(mut http: Http) -> thread::JoinHandle<Instant> {
     thread::spawn(move || {
-        until(|| match http.read() {
-            Ok(_) => Err("the open connection is still served"),
-            Err(_) => Ok(Instant::now()),
+        until(|| {
+            let is_open = is_served(Denial::ClosedConnection, || http.read());
+            (!is_open)
+                .then(Instant::now)
+                .ok_or("the open connection is still served")
         })
     })
 }
@@ -124,35 +127,11 @@ fn read_until_closed(mut http: Http) -> thread::JoinHandle<Instant> {
 /// Keeps a connection idle. The thread returns the time at which the server closed it.
 fn idle_until_closed(mut http: Http) -> thread::JoinHandle<Instant> {
     thread::spawn(move || {
-        let mut byte = [0];
-        let ended = http.stream.read(&mut byte);
-        assert!(
-            !matches!(ended, Ok(1..)),
-            "unexpected data on an idle connection"
-        );
-
-        if let Err(error) = ended {
-            let kinds = [std::io::ErrorKind::WouldBlock, std::io::ErrorKind::TimedOut];
-            assert!(
-                !kinds.contains(&error.kind()),
-                "the idle connection was not closed"
-            );
-        }
-
+        assert_denied(Denial::ClosedConnection, || {
+            http.stream.read_exact(&mut [0])
+        });
         Instant::now()
     })
-}
-
-/// Reconnects until rejected, and returns the start time of the first rejected attempt.
-async fn wait_until_rejected(at: SocketAddr, files: &Files) -> Instant {
-    until_async(async || {
-        let attempt = Instant::now();
-        match files.connect(at).await {
-            Ok(rpc) if rpc.call(get("k")).await.is_ok() => Err("a new connection is served"),
-            _ => Ok(attempt),
-        }
-    })
-    .await
 }
 
 struct OpenConnections {
@@ -224,7 +203,8 @@ async fn revocation_closes_all_connections() {
 
     let mut fresh = Vec::new();
     for member in &cluster.members {
-        fresh.push(wait_until_rejected(member.address(), &app).await);
+        app.wait_until_rejected(member.address()).await;
+        fresh.push(Instant::now());
     }
 
     let mut watched = Vec::new();
@@ -244,8 +224,9 @@ async fn revocation_closes_all_connections() {
 
     // Resuming an earlier TLS session must fail.
     for member in &cluster.members {
-        let again = Http::open(member.address(), &config).and_then(|mut http| http.read());
-        again.expect_err("session resumption is rejected");
+        assert_denied(Denial::Certificate, || {
+            Http::open(member.address(), &config)?.read()
+        });
     }
 
     println!(
@@ -275,7 +256,7 @@ async fn revocation_closes_all_connections() {
         |config| Http::open(cluster.members[0].address(), config).and_then(|mut http| http.read());
     let new = new.load_config(&PresentedCertificates::default());
     until(|| read(&new));
-    read(&config).expect_err("the old key is revoked");
+    assert_denied(Denial::Certificate, || read(&config));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -295,7 +276,7 @@ async fn revoking_serial_spares_other_certificates() {
         .expect("the watch ends")
         .expect("no panic")
         .ended;
-    wait_until_rejected(member.address(), &stolen).await;
+    stolen.wait_until_rejected(member.address()).await;
     println!(
         "revoked by its serial: the watch ended after {:.3} s",
         ended.saturating_duration_since(revoked).as_secs_f64()

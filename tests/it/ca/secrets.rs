@@ -5,7 +5,8 @@ use std::io::Read as _;
 use std::path::Path;
 use std::process::Stdio;
 
-use kvorum_tests::cli::{text, token_of};
+use kvorum_tests::access::{Denial, assert_denied};
+use kvorum_tests::cli::{succeeded, text, token_of};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::{POLL_INTERVAL, WAIT_TIMEOUT, within};
@@ -68,7 +69,7 @@ fn secrets_absent_from_logs_store_and_output() {
 
     second.start();
     let used = Member::with_ca(&dir, "c").join(&token);
-    assert!(!used.status.success(), "{}", text(&used));
+    assert_denied(Denial::JoinToken, || succeeded(&used));
 
     let mut outputs = vec![
         ("log of a".to_owned(), first.log().into_bytes()),

@@ -1,6 +1,7 @@
 //! Automatic replacement of a member that has lost its files, in a cluster with its own CA: it keeps its keys and gets
 //! certificates for its new member ID.
 
+use std::error::Error;
 use std::fs;
 use std::time::Instant;
 
@@ -70,22 +71,13 @@ async fn replaced_member_gets_new_certificates() {
     );
 
     // The admin certificate of the old member ID is rejected, and the new one is accepted.
+    let address = cluster.members[0].address();
     until_async(async || {
-        let new = own.connect(cluster.members[0].address()).await;
-        let new = match new {
-            Ok(rpc) => rpc.call(put("k", "after")).await.is_ok(),
-            Err(_) => false,
-        };
-        let old = match copy.connect(cluster.members[0].address()).await {
-            Ok(rpc) => rpc.call(get("k")).await.is_ok(),
-            Err(_) => false,
-        };
-        match (new, old) {
-            (true, false) => Ok(()),
-            served => Err(served),
-        }
+        let rpc = own.connect(address).await?;
+        Ok::<_, Box<dyn Error>>(rpc.call(put("k", "after")).await?)
     })
     .await;
+    copy.wait_until_rejected(address).await;
 
     cluster.wait_output(0, &["status"], |status| {
         status.contains("previous pki/admin.crt is revoked")

@@ -1,7 +1,6 @@
 //! A thief with the whole disk of a member. Each attempt succeeds after an ordinary removal, and fails after a lockout.
 
 use std::fs::{self, Permissions};
-use std::io::Read as _;
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -15,21 +14,21 @@ use kvorum_core::ca::ISSUING_KEY_AAD;
 use kvorum_pki::age_keys::PrivateKey;
 use kvorum_pki::seal::{self, ClusterKey};
 use kvorum_pki::{
-    CertificateSubject, IssuingCa, KeyPair, KeyPairChain, Serial, TrustDomain, TrustStore,
-    Validity, tls,
+    CertificateSubject, IssuingCa, KeyPair, KeyPairChain, Serial, TrustDomain, Validity,
 };
 use kvorum_storage::{RealDisk, StateStore, StateStoreOptions};
+use kvorum_tests::access::{Denial, is_served};
 use kvorum_tests::cli::{output, run_cli, succeeded, text, token_of};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_port, kvorum_bin, write_private};
 use kvorum_tests::tls::{Files, certificates};
-use kvorum_tests::until::{WAIT_TIMEOUT, until};
+use kvorum_tests::until::until;
 use kvorum_types::Timestamp;
-use rustls::{ClientConnection, StreamOwned};
 use serde_json::json;
 
 use super::known_ca::DAY;
+use super::retired_root::accepts_peer;
 use crate::client_libraries;
 use crate::support::background_client::BackgroundClient;
 
@@ -114,15 +113,7 @@ impl Thief {
             member_name: "b".into(),
             names: vec!["127.0.0.1".into()],
         };
-        let trust = TrustStore::new(self.domain, certificates(&member.pki("ca.pem")));
-        let configs = tls::peer_tls_configs(&self.forge(&subject), Arc::new(trust)).expect("valid");
-        let at = member.peer_address();
-        let connection = ClientConnection::new(configs.client, at.ip().into()).expect("valid");
-        let socket = TcpStream::connect(at).expect("listening");
-        socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("valid");
-        StreamOwned::new(connection, socket)
-            .read_exact(&mut [0])
-            .is_ok()
+        accepts_peer(member, self.domain, &self.forge(&subject))
     }
 
     /// Returns the cookie of a session of root, signed with the key on the disk.
@@ -146,11 +137,6 @@ impl Thief {
             BASE64URL_NOPAD.encode(signature.as_ref())
         )
     }
-}
-
-fn is_served(at: SocketAddr, files: &Files, path: &str) -> bool {
-    let response = files.request(at, &format!("GET {path}"), &[&format!("Host: {at}")], "");
-    response.is_ok_and(|response| response.status == 200)
 }
 
 /// What the thief has besides the disk.
@@ -182,13 +168,16 @@ fn attack(
         .expect("listed")
         .id;
     let headers = [format!("Host: {console}"), thief.forge_cookie()];
-    let socket = TcpStream::connect(console).expect("listening");
-    let session =
-        kvorum_tests::http::request(socket, "GET /admin/v1/ca", &[&headers[0], &headers[1]], "");
+    let has_session = is_served(Denial::Session, || {
+        let socket = TcpStream::connect(console)?;
+        kvorum_tests::http::request(socket, "GET /admin/v1/ca", &[&headers[0], &headers[1]], "")?
+            .ok()
+    });
 
     fs::create_dir(scratch).expect("creates");
     let path = |name: &str| scratch.join(name).display().to_string();
-    let enrolled = output(Command::new(kvorum_bin()).args([
+    let mut enroll = Command::new(kvorum_bin());
+    enroll.args([
         "admin",
         "add",
         "mallory",
@@ -196,8 +185,9 @@ fn attack(
         &loot.token,
         "--out-dir",
         &path("enrolled"),
-    ]));
-    eprintln!("{}", text(&enrolled));
+    ]);
+    let has_enrolled = is_served(Denial::JoinToken, || succeeded(&output(&mut enroll)));
+
     member.run_ok(&["snapshot", "save", &path("later.db")]);
     let stolen_pki = thief.disk.join("pki").display().to_string();
     let restored = run_cli(
@@ -210,23 +200,22 @@ fn attack(
             &stolen_pki,
         ],
     );
+    let printed = text(&restored);
+    let lacks_key = printed.contains("cluster key") || printed.contains("failed to decrypt");
+    assert!(restored.status.success() || lacks_key, "{printed}");
 
     [
         (
             "forged administrator",
-            is_served(
-                at,
-                &thief.forge_files(&CertificateSubject::Admin { user: root }),
-                "/admin/v1/ca",
-            ),
+            thief
+                .forge_files(&CertificateSubject::Admin { user: root })
+                .is_accepted(at, "/admin/v1/ca"),
         ),
         (
             "forged client",
-            is_served(
-                at,
-                &thief.forge_files(&CertificateSubject::Client { user: app }),
-                "/version",
-            ),
+            thief
+                .forge_files(&CertificateSubject::Client { user: app })
+                .is_accepted(at, "/version"),
         ),
         (
             "forged known member",
@@ -236,23 +225,20 @@ fn attack(
             "forged unknown member",
             thief.passes_as_member(member, 0x77),
         ),
-        (
-            "forged session",
-            session.is_ok_and(|response| response.status == 200),
-        ),
+        ("forged session", has_session),
         (
             "managed certificate",
-            is_served(at, &loot.managed, "/version"),
+            loot.managed.is_accepted(at, "/version"),
         ),
         (
             "planted administrator",
-            is_served(at, &loot.planted, "/admin/v1/ca"),
+            loot.planted.is_accepted(at, "/admin/v1/ca"),
         ),
         (
             "administrator's key from the host",
-            is_served(at, &loot.left_behind, "/admin/v1/ca"),
+            loot.left_behind.is_accepted(at, "/admin/v1/ca"),
         ),
-        ("open token", enrolled.status.success()),
+        ("open token", has_enrolled),
         ("CA key in a later snapshot", restored.status.success()),
     ]
 }
@@ -402,7 +388,7 @@ fn copy_files(from: &Files, to: Files) -> Files {
 
 /// Waits until a member has replaced a managed key with the mode 640, of which a thief has a copy.
 fn wait_for_new_key(member: &Member, managed: &Files, stolen: &Files) {
-    let is_accepted = |files| is_served(member.address(), files, "/version");
+    let is_accepted = |files: &Files| files.is_accepted(member.address(), "/version");
     until(|| is_accepted(managed).then_some(()).ok_or("no new key"));
     assert!(!is_accepted(stolen));
 
@@ -481,14 +467,14 @@ fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
     assert!(!report.contains("shop ("), "{report}");
 
     let served = [&ada, &root_role, &kept, &elsewhere, &billing]
-        .map(|files| is_served(first.address(), files, "/version"));
+        .map(|files| files.is_accepted(first.address(), "/version"));
     assert_eq!(served, [false, false, true, true, true]);
     for files in [&scanner, &of_rejected_user] {
-        assert!(!is_served(first.address(), files, "/version"));
+        assert!(!files.is_accepted(first.address(), "/version"));
     }
 
     let new_scanner = first.issue(&dir.path().join("new-scanner"), "scanner", &[]);
-    assert!(is_served(first.address(), &new_scanner, "/version"));
+    assert!(new_scanner.is_accepted(first.address(), "/version"));
 
     renew("app", "billing");
     let replacement = first.issue(
@@ -511,8 +497,8 @@ fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
     let (command, _) = advice.split_once('`').expect("quoted");
 
     first.run_ok(&command.split(' ').collect::<Vec<_>>());
-    assert!(!is_served(first.address(), &billing, "/version"));
-    assert!(is_served(first.address(), &replacement, "/version"));
+    assert!(!billing.is_accepted(first.address(), "/version"));
+    assert!(replacement.is_accepted(first.address(), "/version"));
     cluster.wait_output(0, &["status"], |status| {
         !status.contains("Compromised host")
     });
@@ -564,11 +550,12 @@ fn lockout_removes_a_running_leader_and_reaches_a_member_that_was_offline() {
     });
     for member in &cluster.members[1..] {
         until(|| {
-            is_served(member.address(), &fresh, "/version")
+            fresh
+                .is_accepted(member.address(), "/version")
                 .then_some(())
                 .ok_or(member.name())
         });
-        assert!(!is_served(member.address(), &old_admin, "/version"));
+        assert!(!old_admin.is_accepted(member.address(), "/version"));
     }
 
     // However a client gets its roots from now on, the thief cannot pose as a server to it.

@@ -2,18 +2,17 @@
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use kvorum_tests::access::{Denial, assert_denied};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
-use kvorum_tests::until::until;
+use kvorum_tests::until::{WAIT_TIMEOUT, until};
 use serde_json::{Value, json};
 
 use super::certificate_files::address;
 use super::https::{Https, Stream, certificates, presented_certificate};
 use super::{PASSWORD, setup_code};
-
-const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn start(dir: &TestDir) -> Member {
     let flags = [
@@ -53,10 +52,10 @@ fn follow(https: &Https, session: &str) -> Stream {
 /// Waits for the server to close a stream that sends a sample every second.
 fn drain(stream: &mut Stream) {
     let started = Instant::now();
-    let limit = Some(STREAM_TIMEOUT);
+    let limit = Some(WAIT_TIMEOUT);
     stream.sock.set_read_timeout(limit).expect("a socket");
     let mut buffer = [0; 4096];
-    while started.elapsed() < STREAM_TIMEOUT {
+    while started.elapsed() < WAIT_TIMEOUT {
         match stream.read(&mut buffer).map_err(|error| error.kind()) {
             Ok(0) | Err(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => return,
             Ok(_) => {}
@@ -147,7 +146,7 @@ fn admin_certificate_logs_in_until_revoked() {
     println!("the open stream ended after {:?}", started.elapsed());
 
     // The certificate is rejected on new and resumed connections. Password sessions are unaffected.
-    assert!(reads(&certified).is_err());
+    assert_denied(Denial::Certificate, || reads(&certified));
     println!(
         "new connections were rejected after {:?}",
         started.elapsed()

@@ -1,6 +1,7 @@
 //! Key pages with authentication enabled: only signed-in administrators have access.
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::access::{Denial, assert_denied_async};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use serde_json::json;
@@ -20,7 +21,7 @@ async fn with_authentication(server: &Member) {
         key: "secret/a".into(),
         ..Default::default()
     };
-    rpc.call(get).await.expect_err("anonymous reads are denied");
+    assert_denied_async(Denial::Anonymous, async || rpc.call(get.clone()).await).await;
 }
 
 async fn add_root(server: &Member) {

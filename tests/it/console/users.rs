@@ -2,6 +2,7 @@
 //! same.
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::access::{Denial, assert_denied_async};
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
 use serde_json::{Value, json};
@@ -97,8 +98,10 @@ async fn granted_permissions_match_client_access() {
     );
     assert_eq!(access_of(&rpc, &web, "app/x").await, [false, false]);
 
-    let anonymous = rpc.call(put("app/x", "1")).await;
-    anonymous.expect_err("anonymous writes are denied");
+    assert_denied_async(Denial::Anonymous, async || {
+        rpc.call(put("app/x", "1")).await
+    })
+    .await;
     apply_change(
         &mut browser,
         &json!({"set_authentication": {"enabled": false}}),

@@ -9,6 +9,7 @@ use std::time::Duration;
 use kvorum_storage::{Disk, RealDisk};
 use kvorum_telemetry::history::History;
 use kvorum_telemetry::history::availability::Moment;
+use kvorum_tests::access::{Denial, assert_denied};
 use kvorum_tests::cli::{output, succeeded};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
@@ -72,7 +73,9 @@ fn run_as(member: &Member, user: &str, args: &[&str]) -> Result<String, String> 
 /// Checks what level 4 adds: declared users, a later password, a lifted revocation and the owner of a lease.
 fn check_access(member: &Member) {
     until(|| run_as(member, "owner", &["put", "owned/key", "v"]));
-    run_as(member, "leaver", &["get", "last"]).expect_err("its section was deleted");
+    assert_denied(Denial::Certificate, || {
+        run_as(member, "leaver", &["get", "last"])
+    });
 
     let access = member.run_ok(&["access"]);
     let is_late_password = |line: &str| line.starts_with("late ") && line.contains(" password ");
@@ -276,7 +279,9 @@ fn level_4_dismissal_still_hides_its_warning() {
     let member = member_in(&dir, "data", "users.toml").started();
 
     let failure = within(2 * WAIT_TIMEOUT, Duration::from_secs(1), || {
-        run_as(&member, "stolen", &["get", "shop/"]).expect_err("it is revoked");
+        assert_denied(Denial::Certificate, || {
+            run_as(&member, "stolen", &["get", "shop/"])
+        });
         let applications = member.admin("GET /admin/v1/applications", None).text;
         Some(applications)
             .filter(|text| text.contains("is_dismissed"))

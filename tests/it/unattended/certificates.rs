@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 
 use kvorum_pki::{CertificateChain, CertificateSubject, Validity};
+use kvorum_tests::access::{Denial, assert_denied};
 use kvorum_tests::cli::{succeeded, text};
 use kvorum_tests::network::address;
 use kvorum_tests::process::write_private;
@@ -72,7 +73,9 @@ fn renews_expired_certificates_unless_their_access_has_ended() {
     // No one has chosen the date on which these certificates expired.
     site.put("remote", &address(1))
         .expect("its key is on record");
-    site.put("guest", &address(1)).expect_err("expired");
+    assert_denied(Denial::ExpiredCertificate, || {
+        site.put("guest", &address(1))
+    });
     assert!(renew(&site, "remote").expect("due").contains("renewed"));
     site.put("remote", &address(1)).expect("renewed");
     fs::copy(site.path("remote/endpoints"), site.path("guest/endpoints")).expect("copies");

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use kvorum_tests::access::{Denial, assert_denied};
 use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::{output, text};
 use kvorum_tests::network::address;
@@ -44,7 +45,7 @@ fn serves_after_long_downtime() {
 
         site.wait_serving(&MEMBERS);
         for host in MEMBERS {
-            site.put("thief", &address(host)).expect_err("revoked");
+            assert_denied(Denial::Certificate, || site.put("thief", &address(host)));
         }
     }
 }

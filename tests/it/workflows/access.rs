@@ -1,5 +1,6 @@
 //! The first day of an application: a wrong prefix, a second one, and a second role.
 
+use kvorum_tests::access::{Denial, assert_denied, is_served};
 use kvorum_tests::cli::{succeeded, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
@@ -35,8 +36,11 @@ fn access_changes_without_new_certificates() {
     member.issue(&dir.path().join("shop"), "shop", &flags);
     let allowed = |verb: &str| {
         let value = if verb == "put" { " v" } else { "" };
-        ["/a/k", "/b/k", "/c/k"]
-            .map(|key| run_as(&files, &member, &format!("{verb} {key}{value}")).is_ok())
+        ["/a/k", "/b/k", "/c/k"].map(|key| {
+            is_served(Denial::Permission, || {
+                run_as(&files, &member, &format!("{verb} {key}{value}"))
+            })
+        })
     };
     assert_eq!(allowed("get"), [true, true, false]);
 
@@ -81,8 +85,11 @@ fn update_without_a_type_of_access_allows_no_new_writes() {
         "app update shop --prefix /a/ --prefix /b/ --prefix /c/",
     );
     let allowed = |request: &str| {
-        ["/a/k", "/b/k", "/c/k"]
-            .map(|key| run_as(&files, &member, &request.replace("KEY", key)).is_ok())
+        ["/a/k", "/b/k", "/c/k"].map(|key| {
+            is_served(Denial::Permission, || {
+                run_as(&files, &member, &request.replace("KEY", key))
+            })
+        })
     };
     assert_eq!(allowed("get KEY"), [true; 3]);
     assert_eq!(allowed("put KEY v"), [true, false, false]);
@@ -111,7 +118,7 @@ fn denials_are_logged_and_listed() {
         (second, "watch --prefix /watched/", "read prefix /watched/"),
         (second, "compaction 1", "no permission for Compact"),
     ] {
-        run_as(&files, member, line).expect_err(line);
+        assert_denied(Denial::Permission, || run_as(&files, member, line));
         let list = run(first, "app list");
         assert!(list.contains(reason), "{reason}: {list}");
     }
@@ -123,8 +130,7 @@ fn denials_are_logged_and_listed() {
         "get health --min-mod-rev 9",
         "get health --rev 1",
     ] {
-        let error = run_as(&files, second, line).expect_err(line);
-        assert!(error.contains("permission denied"), "{error}");
+        assert_denied(Denial::Permission, || run_as(&files, second, line));
     }
     run_as(&files, second, "endpoint health").expect("a denial proves health");
     let list = run(first, "app list");
@@ -132,7 +138,7 @@ fn denials_are_logged_and_listed() {
 
     run(second, "del health");
     for line in ["get health --rev 2", "get health --prefix", "del health"] {
-        run_as(&files, second, line).expect_err(line);
+        assert_denied(Denial::Permission, || run_as(&files, second, line));
     }
     run_as(&files, second, "get health").expect("the key is absent again");
 
@@ -159,5 +165,5 @@ fn removal_revokes_the_keys_of_a_revoked_user() {
     }
     let new = member.issue(&dir.path().join("new"), "web", &["--all-keys"]);
     until(|| run_as(&new, &member, "get k"));
-    run_as(&files, &member, "get k").expect_err("revoked");
+    assert_denied(Denial::Certificate, || run_as(&files, &member, "get k"));
 }

@@ -79,8 +79,7 @@ fn certificate_is_limited_to_prefix_until_removal() {
     );
 
     member.run_ok(&["app", "remove", "shop"]);
-    let rejected = shop.request(member.address(), "GET /version", &[], "");
-    rejected.expect_err("the certificate is revoked");
+    assert!(!shop.is_accepted(member.address(), "/version"));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::Command;
 
+use kvorum_tests::access::{Denial, assert_denied};
 use kvorum_tests::cli::{Host, output, succeeded, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
@@ -45,7 +46,9 @@ fn certificate_password_and_tunnel_each_reach_only_their_own_keys() {
     let till = first.issue(&dir.path().join("till"), "till", &["--prefix=/till/"]);
     let certificate = [&till.flags()[..], std::slice::from_ref(&endpoint)].concat();
     until(|| etcdctl(&certificate, &["put", "/till/a", "1"]));
-    etcdctl(&certificate, &["get", "/rules/a"]).expect_err("also without authentication");
+    assert_denied(Denial::Permission, || {
+        etcdctl(&certificate, &["get", "/rules/a"])
+    });
 
     // The command says that all keys are open, until its advice is followed.
     let rules = dir.path().join("rules");
@@ -94,7 +97,7 @@ fn certificate_password_and_tunnel_each_reach_only_their_own_keys() {
             let error = etcdctl(flags, &["get", key]).expect_err(key);
             assert!(error.contains("permission denied"), "{error}");
         }
-        etcdctl(&anonymous, &["get", own]).expect_err("it has no user");
+        assert_denied(Denial::Anonymous, || etcdctl(&anonymous, &["get", own]));
     }
 
     let list = first.run_ok(&["app", "list", "rules"]);
@@ -149,7 +152,8 @@ fn commands_say_what_a_password_needs_and_discard_none() {
     member.enable_auth();
     let log_in =
         || succeeded(&member.etcdctl(&till, &["--user=till:correct-horse", "get", "/till/a"]));
-    log_in().expect_err("etcdctl's password is discarded");
+    // etcdctl's password was discarded.
+    assert_denied(Denial::Password, log_in);
     change(as_administrator(own()), "till").expect("it gets its first password");
     log_in().expect("it has the password and its role");
     succeeded(&member.etcdctl(&till, &["get", "/till/a"])).expect("its certificate still works");

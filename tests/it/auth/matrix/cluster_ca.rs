@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kvorum_proto::{METHODS, Method, etcdserverpb as pb};
+use kvorum_tests::access::{Denial, is_served_async};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::{Raw, Rpc};
@@ -237,13 +238,17 @@ impl Fixture {
         self.member.run_ok(&["cert", "revoke", "--user", "mallory"]);
         for method in METHODS {
             for case in requests(method, "revoked") {
-                let result: Result<Raw, _> = rpc
-                    .first(method, Raw(case.message), MetadataMap::new())
-                    .await;
-                let error = result.expect_err(method.name);
+                let call = async || -> Result<Raw, _> {
+                    rpc.with_tls_alert(rpc.first(
+                        method,
+                        Raw(case.message.clone()),
+                        MetadataMap::new(),
+                    ))
+                    .await
+                };
                 assert!(
-                    !error.message().starts_with("etcdserver"),
-                    "{}: {error}",
+                    !is_served_async(Denial::Certificate, call).await,
+                    "{}",
                     method.name
                 );
             }
