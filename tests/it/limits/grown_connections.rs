@@ -2,13 +2,12 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::net::TcpStream;
-use std::time::Duration;
 
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
-use kvorum_tests::until::until;
+use kvorum_tests::until::{WAIT_TIMEOUT, until};
 
-use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, peak_anonymous_bytes};
+use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, peak_bytes};
 
 const LIMIT_MIB: u64 = 64;
 /// More than the limit has room for, and fewer than the usual limit on open files.
@@ -72,7 +71,7 @@ fn stays_within_the_limit(request: &[u8], finish: impl Fn(&mut TcpStream) -> io:
 
     let open = |_| -> io::Result<TcpStream> {
         let mut socket = TcpStream::connect(member.address())?;
-        socket.set_read_timeout(Some(Duration::from_secs(30)))?;
+        socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
         socket.write_all(request)?;
         finish(&mut socket).map(|()| socket)
     };
@@ -86,7 +85,7 @@ fn stays_within_the_limit(request: &[u8], finish: impl Fn(&mut TcpStream) -> io:
         socket.read_exact(&mut [0]).map(|()| socket)
     }));
     if has_peak_or_skip() {
-        let mib = peak_anonymous_bytes(member.process().pid()) >> 20;
+        let mib = peak_bytes(&member) >> 20;
         assert!(mib < LIMIT_MIB, "{mib} MiB");
     }
 }

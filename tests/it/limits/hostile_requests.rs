@@ -10,7 +10,7 @@ use kvorum_tests::until::until;
 use pb::request_op::Request;
 use tokio::task::JoinSet;
 
-use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, peak_anonymous_bytes};
+use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, peak_bytes};
 use super::ordinary_mixes::run_mix;
 use super::small_cluster::{LARGE_KEYS, LARGE_VALUE_BYTES, assert_within_limit, fill, start};
 use crate::support::compare::{get, op, put, range, txn};
@@ -114,7 +114,7 @@ async fn rejected_transaction_is_not_decoded_for_the_log_of_slow_requests() {
     assert!(status.message().contains("too many operations"), "{status}");
 
     if has_peak_or_skip() {
-        let mib = peak_anonymous_bytes(member.process().pid()) >> 20;
+        let mib = peak_bytes(&member) >> 20;
         assert!(mib < 64, "{mib} MiB");
     }
 }

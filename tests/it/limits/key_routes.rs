@@ -10,7 +10,7 @@ use kvorum_tests::requests::{op, put, txn};
 use kvorum_tests::until::until;
 use serde_json::json;
 
-use super::memory_usage::{has_peak_or_skip, peak_anonymous_bytes};
+use super::memory_usage::{has_peak_or_skip, peak_bytes};
 
 const JSON: [&str; 1] = ["Content-Type: application/json"];
 
@@ -46,7 +46,7 @@ async fn reader_cannot_exhaust_memory_or_the_main_thread() {
     let tree = format!(r#"{{"x":[{}0]}}"#, r#"{"":0},"#.repeat(590_000));
     assert_eq!(send("POST /admin/v1/keys/apply", &tree).status, 400);
     if has_peak_or_skip() {
-        let peak_mib = peak_anonymous_bytes(member.process().pid()) >> 20;
+        let peak_mib = peak_bytes(&member) >> 20;
         println!("peak memory: {peak_mib} MiB");
         assert!(peak_mib < 128, "{peak_mib} MiB");
     }

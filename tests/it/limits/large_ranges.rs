@@ -1,5 +1,6 @@
 //! Many clients list all keys at the same time.
 
+use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -7,7 +8,7 @@ use std::time::{Duration, Instant};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_test_support::scaled;
 use kvorum_tests::member::Member;
-use kvorum_tests::process::TestDir;
+use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until_async;
 use prost::Message;
@@ -53,14 +54,37 @@ impl Message for KvCount {
     }
 }
 
-fn start(dir: &TestDir, mib: u64) -> Member {
+/// Starts a member whose address space may grow by this much beyond that of its binary.
+fn start(dir: &TestDir, growth_bytes: u64) -> Member {
     // glibc reserves 64 MiB of address space for each thread that calls its allocator. The packaged binary has no
     // glibc.
-    let limit = format!("--as={}", mib << 20);
+    let limit = format!("--as={}", binary_bytes(dir) + growth_bytes);
     let wrapper = ["env", "MALLOC_ARENA_MAX=1", "prlimit", &limit];
 
     let member = Member::plain(dir).flag(FIXED_THREADS);
     member.under(wrapper).started()
+}
+
+/// Returns the address space that the server's binary occupies.
+fn binary_bytes(dir: &TestDir) -> u64 {
+    let mut probe = Member::plain(dir).named("probe");
+    probe.is_inspectable = true;
+    probe.start();
+
+    let path = format!("/proc/{}/maps", probe.process().pid());
+    let maps = fs::read_to_string(path).expect("the member is inspectable");
+    let binary = kvorum_bin().canonicalize().expect("kvorum is built");
+    let binary = binary.to_str().expect("UTF-8");
+
+    let size = |line: &str| {
+        let mut addresses = line
+            .split(['-', ' '])
+            .map(|hex| u64::from_str_radix(hex, 16).ok());
+        let start = addresses.next()??;
+        Some(addresses.next()?? - start)
+    };
+    let mappings = maps.lines().filter(|line| line.ends_with(binary));
+    mappings.map(|line| size(line).expect(line)).sum()
 }
 
 async fn fill(rpc: &Rpc, keys: usize) {
@@ -123,11 +147,11 @@ async fn small_requests(rpc: Rpc, stop: Arc<AtomicBool>) -> Vec<Duration> {
 async fn concurrent_full_ranges_use_bounded_memory() {
     let keys = scaled(50_000) as usize;
     let clients = 40;
-    // A development build maps about 190 MiB of this address space at its start. The rest gives it a pool of about 45 MiB,
-    // which must hold the key index and one sorted range of 17 MiB.
-    let mib = scaled(288);
+    // Beside its binary, a member maps about 80 MiB of this address space at its start. The rest gives it a pool of about
+    // 45 MiB, which must hold the key index and one sorted range of 17 MiB.
+    let growth_bytes = scaled(177) << 20;
     let dir = TestDir::new("lists");
-    let server = start(&dir, mib);
+    let server = start(&dir, growth_bytes);
     let rpc = server.rpc().await;
     fill(&rpc, keys).await;
 
@@ -167,7 +191,10 @@ async fn concurrent_full_ranges_use_bounded_memory() {
         latencies[latencies.len() / 2],
         latencies[latencies.len() * 99 / 100],
     );
-    assert!(peak < mib << 20, "peak resident memory: {peak} bytes");
+    assert!(
+        peak - before < growth_bytes,
+        "peak resident memory: {peak} bytes"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

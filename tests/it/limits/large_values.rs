@@ -5,7 +5,7 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::{Duplex, Rpc};
 
-use super::memory_usage::{FIXED_THREADS, peak_anonymous_bytes};
+use super::memory_usage::{FIXED_THREADS, peak_bytes};
 use crate::support::compare::{op, put, range, txn};
 
 const LARGE_KEYS: usize = 80;
@@ -25,7 +25,7 @@ async fn large_values_after_small_ones_stay_within_the_limit() {
     let member = Member::plain(&dir).flags(flags).started();
     let rpc = member.rpc().await;
     let check = |reader: &str| {
-        let mib = peak_anonymous_bytes(member.process().pid()) >> 20;
+        let mib = peak_bytes(&member) >> 20;
         assert!(mib < 64, "{mib} MiB after {reader}");
     };
 

@@ -15,7 +15,7 @@ use kvorum_tests::rpc::{Duplex, Rpc};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, peak_anonymous_bytes, status_bytes};
+use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, peak_bytes, status_bytes};
 use crate::support::compare::put;
 
 const READERS: usize = 900;
@@ -228,17 +228,17 @@ async fn stalled_watchers_lose_no_events_and_delay_no_others() {
     let server = Member::plain(&dir).flag(FIXED_THREADS).started();
     let (stats, catching_up) = run(&server.url(), seconds, server.process().pid()).await;
 
-    let peak = status_bytes(server.process().pid(), "VmHWM");
+    let peak = peak_bytes(&server);
     println!(
         "slow watchers: {READERS} reading, {STALLED} stalled: {:.0} puts/s, {} events, delay p50 {:?} p99 {:?}; \
-         stalled streams caught up in {catching_up:.1?}; peak resident {} MiB",
+         stalled streams caught up in {catching_up:.1?}; peak {} MiB",
         stats.puts_per_second,
         stats.events,
         stats.p50,
         stats.p99,
         peak >> 20,
     );
-    assert!(peak < 512 << 20, "peak resident memory: {peak} bytes");
+    assert!(peak < 428 << 20, "peak memory: {peak} bytes");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -328,7 +328,7 @@ async fn stalled_watchers_of_a_large_delete_stay_within_the_limit() {
     }
 
     if has_peak_or_skip() {
-        let mib = peak_anonymous_bytes(member.process().pid()) >> 20;
+        let mib = peak_bytes(&member) >> 20;
         assert!(mib < 64, "{mib} MiB");
     }
 }

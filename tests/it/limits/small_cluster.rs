@@ -3,7 +3,7 @@
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::rpc::Rpc;
 
-use super::memory_usage::peak_anonymous_bytes;
+use super::memory_usage::peak_bytes;
 use crate::support::compare::{op, put, txn};
 
 const LIMIT_BYTES: u64 = 64 << 20;
@@ -21,7 +21,7 @@ pub(super) async fn start(name: &str) -> Cluster {
 /// Fails if a member has had more anonymous memory than the limit.
 pub(super) fn assert_within_limit(cluster: &Cluster, situation: &str) {
     for index in cluster.running() {
-        let peak = peak_anonymous_bytes(cluster.members[index].process().pid());
+        let peak = peak_bytes(&cluster.members[index]);
         println!("member {index}: {} MiB {situation}", peak >> 20);
         assert!(
             peak < LIMIT_BYTES,

@@ -11,7 +11,7 @@ use prost::Message as _;
 use prost::bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use tokio::net::TcpStream;
 
-use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, peak_anonymous_bytes, status_bytes};
+use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, peak_bytes, status_bytes};
 use crate::metrics::text::fetch;
 use crate::support::compare::{get, put};
 
@@ -193,7 +193,7 @@ async fn stream_that_only_sends_is_reset_within_the_limit() {
         .expect("served");
 
     if has_peak_or_skip() {
-        let mib = peak_anonymous_bytes(server.process().pid()) >> 20;
+        let mib = peak_bytes(&server) >> 20;
         assert!(mib < 32, "{mib} MiB");
     }
 }

@@ -27,7 +27,7 @@ use tokio::task::block_in_place;
 use tonic::{Code, Status};
 
 use self::faults::{Fault, Offender};
-use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, peak_anonymous_bytes};
+use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, peak_bytes};
 
 const LOCK: &str = "/good/lock";
 const LOCK_TTL_S: i64 = 30;
@@ -256,8 +256,7 @@ fn check_memory(cluster: &Cluster) -> Option<u64> {
         return None;
     }
 
-    let peak = |member: &Member| peak_anonymous_bytes(member.process().pid());
-    let peak_bytes = cluster.members.iter().map(peak).max()?;
+    let peak_bytes = cluster.members.iter().map(peak_bytes).max()?;
     assert!(peak_bytes < MEMORY_LIMIT_BYTES, "{peak_bytes} bytes");
     Some(peak_bytes >> 20)
 }

@@ -12,7 +12,7 @@ use kvorum_tests::tls::Files;
 
 use super::stores::{Filled, Store};
 use crate::limits::memory_usage::{
-    FIXED_THREADS, has_peak_or_skip, peak_anonymous_bytes, status_bytes,
+    FIXED_THREADS, counted_bytes, has_peak_or_skip, peak_bytes, status_bytes,
 };
 
 const MIB: u64 = 1 << 20;
@@ -89,15 +89,18 @@ impl MeasuredMember {
         );
         println!("{figures}");
         assert!(is_covered(charged_bytes), "{figures}");
-        assert!(peak_bytes < LIMIT_BYTES, "{figures}");
+        assert!(
+            counted_bytes(&self.member, peak_bytes) < LIMIT_BYTES,
+            "{figures}"
+        );
         output
     }
 
     /// Asserts that the member has never exceeded its limit, not even between two samples.
     pub(super) fn assert_peak(&self) {
         if has_peak_or_skip() {
-            let peak_bytes = peak_anonymous_bytes(self.member.process().pid());
-            assert!(peak_bytes < LIMIT_BYTES, "{} MiB", peak_bytes / MIB);
+            let bytes = peak_bytes(&self.member);
+            assert!(bytes < LIMIT_BYTES, "{} MiB", bytes / MIB);
         }
     }
 }
