@@ -1,21 +1,18 @@
 //! Leases and locks in the console: lease renewers, lock holders and waiters, and releasing a lock.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use kvorum_proto::{etcdserverpb as pb, v3lockpb as lock};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
-use kvorum_tests::until::until_async;
+use kvorum_tests::until::{WAIT_TIMEOUT, until_async};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 use tonic::metadata::MetadataMap;
 
 use super::{Browser, PASSWORD, member_with_login, setup_code};
 
-/// Much longer than a response takes on the slowest host.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 const HOLDER: i64 = 0x1a;
 const WAITER: i64 = 0x2b;
 const TTL_S: i64 = 600;
@@ -43,7 +40,7 @@ async fn take_lock(rpc: Rpc, lease: i64) -> String {
     };
     let path = "/v3lockpb.Lock/Lock";
     let taken = rpc.call_with(path, request, MetadataMap::new());
-    let taken: lock::LockResponse = timeout(RESPONSE_TIMEOUT, taken)
+    let taken: lock::LockResponse = timeout(WAIT_TIMEOUT, taken)
         .await
         .expect("no timeout")
         .expect("the lock is acquired");
@@ -53,7 +50,7 @@ async fn take_lock(rpc: Rpc, lease: i64) -> String {
 async fn renew(rpc: &Rpc, id: i64) -> i64 {
     let mut stream = rpc.open::<pb::LeaseKeepAliveRequest>();
     stream.send(pb::LeaseKeepAliveRequest { id }).await;
-    let renewed = timeout(RESPONSE_TIMEOUT, stream.next())
+    let renewed = timeout(WAIT_TIMEOUT, stream.next())
         .await
         .expect("no timeout");
     renewed.expect("the stream is open").ttl

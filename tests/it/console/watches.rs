@@ -1,13 +1,12 @@
 //! Watches in the console: the slowest client is listed first, and an administrator can cancel its watch.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::{Duplex, Rpc};
-use kvorum_tests::until::until_async;
+use kvorum_tests::until::{WAIT_TIMEOUT, until_async};
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
@@ -18,8 +17,6 @@ use crate::support::compare::put;
 /// Enough data to fill the buffers of a client that does not read.
 const PUTS: usize = 200;
 const VALUE_BYTES: usize = 64 << 10;
-/// Much longer than a response takes on the slowest host.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Watches `app/` from the given source address, so that it counts as a separate client.
 async fn watch(server: &Member, from: &str) -> Duplex<pb::WatchRequest> {
@@ -42,7 +39,7 @@ async fn watch(server: &Member, from: &str) -> Duplex<pb::WatchRequest> {
 }
 
 async fn next(stream: &mut Duplex<pb::WatchRequest>) -> pb::WatchResponse {
-    let response = timeout(RESPONSE_TIMEOUT, stream.next()).await;
+    let response = timeout(WAIT_TIMEOUT, stream.next()).await;
     response.expect("no timeout").expect("the stream is open")
 }
 

@@ -13,7 +13,6 @@ use std::{
     process::{Command, Stdio},
     sync::mpsc,
     thread,
-    time::Duration,
 };
 
 use kvorum_tests::cli::TIMEOUT_FLAGS;
@@ -21,6 +20,7 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::reference;
 use kvorum_tests::skip::{program_or_skip, skip};
+use kvorum_tests::until::WAIT_TIMEOUT;
 
 use commands::{COMMANDS, DIFFERENT_TEXT};
 use normalize::Normalizer;
@@ -320,7 +320,7 @@ impl Shell {
             self.run(change, "");
         }
 
-        let next_line = || printed.recv_timeout(Duration::from_secs(30)).ok();
+        let next_line = || printed.recv_timeout(WAIT_TIMEOUT).ok();
         let received: Vec<String> = std::iter::from_fn(next_line).take(lines).collect();
         child.kill().expect("the child can be killed");
         child.wait().expect("the child can be reaped");

@@ -6,7 +6,7 @@ use std::{
 };
 
 use kvorum_tests::member::Member;
-use kvorum_tests::until::until;
+use kvorum_tests::until::{WAIT_TIMEOUT, until};
 
 use super::curl::Curl;
 use crate::support::compare::{start_both, start_kvorum};
@@ -18,7 +18,7 @@ struct Socket(TcpStream);
 fn upgrade(target: &Member, path: &str, headers: &str) -> (TcpStream, String) {
     let mut socket = TcpStream::connect(target.address()).expect("listening");
     socket
-        .set_read_timeout(Some(std::time::Duration::from_secs(30)))
+        .set_read_timeout(Some(WAIT_TIMEOUT))
         .expect("a socket");
 
     let request = format!(

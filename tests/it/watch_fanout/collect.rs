@@ -4,6 +4,7 @@ use std::{collections::HashMap, time::Duration};
 
 use kvorum_proto::{etcdserverpb as pb, mvccpb};
 use kvorum_tests::rpc::Duplex;
+use kvorum_tests::until::WAIT_TIMEOUT;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -11,9 +12,6 @@ use super::expect::{Event, key_number};
 
 /// Received events by watch ID.
 pub(super) type Collected = HashMap<i64, Vec<Event>>;
-
-/// Much longer than the gap between two responses on the slowest host.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Reads until the event count sent through `finished` is reached, then requests progress. The progress response
 /// follows all events, so any extra event is detected.
@@ -33,7 +31,7 @@ pub(super) async fn run(
             totals = &mut finished, if end.is_none() => {
                 end = Some(totals.map_err(|_| "the test was aborted".to_owned())?);
             }
-            response = timeout(RESPONSE_TIMEOUT, stream.next()) => {
+            response = timeout(WAIT_TIMEOUT, stream.next()) => {
                 let response = response.map_err(|_| missing(total, end, &collected))?;
                 total += record(&mut collected, response.map_err(|status| status.to_string())?)?;
             }
