@@ -11,7 +11,6 @@ import { join } from "node:path";
 import { Browser, chooseFromMenu, pageHeading } from "./browser.mjs";
 import { audit } from "./audit.mjs";
 import { check, expect, finish } from "./checks.mjs";
-import { checkHistory } from "./history.mjs";
 import { checkMembers } from "./members.mjs";
 import { memberRow, tile } from "./overview.mjs";
 
@@ -63,10 +62,7 @@ await check("overview and members match the API", async () => {
 
 if (flags.includes("--overview")) await end();
 
-if (!isBrief) {
-  await checkMembers(browser, base, out);
-  await checkHistory(browser, base, out);
-}
+if (!isBrief) await checkMembers(browser, base, out);
 
 await check("navigates by keyboard", async () => {
   await page.keyboard.press("g");

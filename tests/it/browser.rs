@@ -47,6 +47,34 @@ fn run_tour(extent: Option<&str>) {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
+fn watches_page_lists_and_cancels_watches() {
+    run_view("watches");
+}
+
+#[test]
+#[ignore = "slow tier: long"]
+fn charts_show_leader_changes_latency_and_disks() {
+    run_view("charts");
+}
+
+fn run_view(view: &str) {
+    let Some(scripts) = Scripts::install() else {
+        return;
+    };
+
+    let dir = TestDir::new("browser-view");
+    let member = Member::plain(&dir).flag(LOGIN).started();
+    scripts.seed(&member);
+
+    run(scripts
+        .node("views.mjs")
+        .arg(view)
+        .arg(setup_link(&member))
+        .arg(screenshots()));
+}
+
+#[test]
 #[ignore = "slow tier"]
 fn pages_are_accessible() {
     let Some(scripts) = Scripts::install() else {
@@ -152,7 +180,7 @@ fn restricted_users_reach_their_keys() {
 
 /// The script starts the member itself.
 #[test]
-#[ignore = "slow tier"]
+#[ignore = "slow tier: long"]
 fn keys_page_stays_current_and_reports_results() {
     let Some(scripts) = Scripts::install() else {
         return;
@@ -194,7 +222,7 @@ fn cluster_walkthrough() {
 
 /// The script starts the members itself, and delays their disks with strace.
 #[test]
-#[ignore = "slow tier"]
+#[ignore = "slow tier: long"]
 fn tiles_match_a_known_load() {
     let Some((scripts, _)) = Scripts::install().zip(program_or_skip("strace")) else {
         return;
@@ -208,7 +236,7 @@ fn tiles_match_a_known_load() {
 
 /// The script starts the members itself, and relays their connections.
 #[test]
-#[ignore = "slow tier"]
+#[ignore = "slow tier: long"]
 fn pages_describe_a_broken_link() {
     let Some((scripts, _)) = Scripts::install().zip(program_or_skip("ss")) else {
         return;

@@ -191,7 +191,7 @@ async fn compacted_start_revision_cancels_watch() {
 }
 
 #[tokio::test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn serves_100k_watchers_on_one_stream() {
     const COUNT: usize = 100_000;
     on_both("watch-many", async |rpc, _| {

@@ -75,7 +75,7 @@ fn disconnect_during_body_cancels_watch() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn large_responses_are_queued() {
     if Curl::is_missing() {
         return;

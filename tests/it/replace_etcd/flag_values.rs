@@ -85,7 +85,7 @@ fn check(step: usize) {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn accepts_sampled_etcd_flag_values() {
     // Scale 23 tries every pair.
     check(23_u64.div_ceil(scaled(1)) as usize);

@@ -11,7 +11,7 @@ use super::link_as_etcd;
 use crate::support::compare::put;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn serves_20k_concurrent_puts() {
     let dir = TestDir::new("burst");
     let server = Member::etcd(&link_as_etcd(&dir), &dir).started();

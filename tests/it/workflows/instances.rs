@@ -49,7 +49,7 @@ fn curl_flags(files: &Files) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn failing_instance_warns_until_it_works_or_is_dismissed() {
     if program_or_skip("curl").is_none() {
         return;

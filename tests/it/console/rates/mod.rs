@@ -223,7 +223,7 @@ fn compare_row(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn clients_page_agrees_with_the_client_after_a_restart_and_a_removal() {
     // The harness's polls would count as traffic, so this test avoids them.
     let mut cluster = Cluster::start("rates-clients", 3);
@@ -278,7 +278,7 @@ async fn clients_page_agrees_with_the_client_after_a_restart_and_a_removal() {
 
 /// The rates that follow the present: the shortest ranges of *Clients*, the rows of *Watches*, and *Applications*.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn current_rates_agree_with_a_steady_client() {
     let dir = TestDir::new("rates-current");
     let started = Timestamp::now();
