@@ -14,6 +14,8 @@ const FLAGS = [
   "--font-render-hinting=none",
 ];
 
+const MENU_CLICKS_MAX = 3;
+
 export class Browser {
   errors = [];
   #violations = [];
@@ -85,10 +87,19 @@ export function pageHeading(page, name) {
   return page.getByRole("heading", { level: 1, name: new RegExp(name === "Overview" ? "^Overview:" : `(^|: )${name}$`) });
 }
 
-/** Opens the popover menu with this label, and returns it. */
+/**
+ * Opens the popover menu with this label, and returns it.
+ *
+ * A click is lost if the page shifts between the press and the release, which a busy host holds far apart.
+ */
 export async function openMenu(page, label) {
-  await page.getByRole("button", { name: label, exact: true }).click();
-  return page.locator(".menu:popover-open");
+  const menu = page.locator(".menu:popover-open");
+  for (let attempt = 0; attempt < MENU_CLICKS_MAX; attempt++) {
+    await page.getByRole("button", { name: label, exact: true }).click();
+    if ((await menu.count()) > 0) return menu;
+    console.log(`      the menu "${label}" is not open after a click`);
+  }
+  throw new Error(`the menu "${label}" does not open`);
 }
 
 /** Clicks a button or link in a popover menu, which closes the menu. */
