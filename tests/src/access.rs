@@ -45,6 +45,7 @@ impl Denial {
                 "alert certificate unknown",
                 "alert unknown ca",
                 "the member rejected the client certificate",
+                "the peer does not trust the CA of this certificate",
                 "was revoked",
                 "were revoked",
                 "issued by a member that has been removed",
