@@ -71,6 +71,8 @@ impl Unsynced {
                     return Err(format!("the directory of {path:?} is never synced"));
                 }
             }
+            // tokio's signal handler wakes the runtime in this way, on whichever thread the signal interrupts.
+            "sendto" if call.file.starts_with("UNIX-STREAM") && call.result == 1 => {}
             "write" | "writev" | "pwrite64" | "pwritev" | "pwritev2" | "sendto" | "sendmsg" => {
                 // A recycled log segment gets its new header between two renames.
                 if let Some(path) = renames.iter().find(|path| *path != file) {
