@@ -196,7 +196,7 @@ fn export_of_a_value_above_the_default_limit_imports() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn rejects_endless_file() {
     let member = Member::plain(&TestDir::new("import-endless"));
     let valid = String::from_iter((0..10_000).map(|number| format!("/{number}: value\n")));
