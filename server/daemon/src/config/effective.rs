@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::path::Path;
 
 use kvorum_admin_api::SettingReport;
 use kvorum_admin_api::settings::LocalSetting;
@@ -177,6 +178,10 @@ fn list(items: impl IntoIterator<Item: Display>) -> String {
 fn normalize(option: &SettingDefinition, value: &str) -> String {
     if option.is_secret {
         return "(hidden)".to_owned();
+    }
+    // A member starts although this file is missing, so the value may be the secret itself.
+    if option.name == catalog::BOOTSTRAP_SECRET_FILE {
+        return kvorum_pki::redact::secret_path(Path::new(value));
     }
     if matches!(option.kind, SettingKind::Bytes(..))
         && let Ok(bytes) = units::bytes(value)

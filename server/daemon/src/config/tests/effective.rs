@@ -64,3 +64,24 @@ fn reports_value_and_source() {
     assert_eq!(find("trusted-ca-file").value, None);
     assert!(find("name").is_per_member && !find("max-txn-ops").is_per_member);
 }
+
+#[test]
+fn member_does_not_list_a_bootstrap_secret_given_as_its_path() {
+    let dir = TempDir::new();
+    dir.write(kvorum_storage::data_dir::IDENTITY, "");
+    let file = dir.write("secret", "correct horse battery staple and then some");
+    let data_dir = dir.path().display().to_string();
+
+    for (given, is_listed) in [(&*file, true), ("correct-horse-battery-staple", false)] {
+        let flags = [
+            ("data-dir", &*data_dir),
+            ("members", "a=127.0.0.1"),
+            ("name", "a"),
+            ("bootstrap-secret-file", given),
+        ];
+        let settings = parse(&flags, &[]).expect("a member starts").effective();
+
+        let mut values = settings.iter().map(|setting| setting.value.as_deref());
+        assert_eq!(values.any(|value| value == Some(given)), is_listed);
+    }
+}
