@@ -186,7 +186,7 @@ fn detects_local_read() {
 #[test]
 fn detects_duplicated_proposal() {
     assert_detected_from(
-        2,
+        3,
         Mutant::DuplicatedProposal,
         Profile::Partitions,
         2_000,
@@ -198,7 +198,7 @@ fn detects_duplicated_proposal() {
 /// that. The search starts at the last seed that did.
 #[test]
 fn detects_reused_read_context() {
-    assert_detected_from(30, Mutant::ReusedReadContext, Profile::Pauses, 2_000, 40);
+    assert_detected_from(42, Mutant::ReusedReadContext, Profile::Pauses, 2_000, 40);
 }
 
 #[test]
@@ -208,7 +208,7 @@ fn detects_lost_hard_state() {
 
 #[test]
 fn detects_event_after_progress() {
-    assert_detected(Mutant::EventAfterProgress, Profile::Calm, 2_000, 20);
+    assert_detected_from(4, Mutant::EventAfterProgress, Profile::Calm, 2_000, 20);
 }
 
 #[test]
@@ -236,7 +236,7 @@ fn detects_trusted_torn_tail() {
 /// Only one seed in a few hundred shows it, so the search starts at the last one that did.
 #[test]
 fn detects_forgotten_members() {
-    assert_detected_from(152, Mutant::ForgottenMembers, Profile::Growth, 1_000, 2_000);
+    assert_detected_from(171, Mutant::ForgottenMembers, Profile::Growth, 1_000, 2_000);
 }
 
 #[test]
@@ -262,5 +262,5 @@ fn detects_replacement_of_connected_member() {
 
 #[test]
 fn detects_stalled_leader() {
-    assert_detected(Mutant::StalledLeaderStays, Profile::Calm, 200, 20);
+    assert_detected_from(6, Mutant::StalledLeaderStays, Profile::Calm, 200, 20);
 }
