@@ -131,6 +131,22 @@ export async function checkUsers(browser, base, capture) {
     return note;
   });
 
+  await check("gives an observer without a password its certificate", async () => {
+    await page.goto(`${base}/users?add=1`);
+    await field("Username").fill("probe");
+    await dialog.getByLabel("Access", { exact: true }).selectOption("observer");
+    await dialog.getByLabel("Certificate only").check();
+    await dialog.getByRole("button", { name: "Add user" }).click();
+    await dialog.getByRole("link", { name: "Download probe.tar" }).waitFor();
+    const note = await capture("users-observer-certificate");
+    await button("Done").click();
+    await page.getByRole("row", { name: /^probe Observer Certificate/ }).waitFor();
+    await chooseRowAction(page, "Delete", "probe");
+    await confirm("Delete", "etcdctl user delete probe");
+    await link("probe").waitFor({ state: "detached" });
+    return note;
+  });
+
   await check("revokes a role, and deletes a user and a role", async () => {
     // An open access check would report that its user no longer exists.
     await page.goto(`${base}/users?view=roles`);

@@ -670,7 +670,7 @@ fn without_cluster_ca_remote_administration_needs_root_role() {
     assert_advised(&["config", "list"], "--user");
     assert_advised(
         &["config", "list", "--user=ann:ann"],
-        "\"ann\" has neither the root role",
+        "\"ann\" does not have the root role",
     );
     let status =
         succeeded(&run(&["status", "--user=ann:ann"], &[])).expect("any user may ask etcd's API");

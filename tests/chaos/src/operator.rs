@@ -31,7 +31,6 @@ pub(crate) fn create_cluster(site: &mut RoundHosts, roles: &[Role], has_auth: bo
 
     run(site, 1, "kvorum admin add root --out-dir client")?;
     if has_auth {
-        run(site, 1, "kvorum user add root --no-password")?;
         run(site, 1, "kvorum auth enable")?;
     }
     run(

@@ -349,8 +349,7 @@ async fn certificate_expiry_closes_streams() {
 async fn rejects_member_certificate_as_client() {
     let cluster = InProcessMember::start().await;
 
-    // The certificate passes the handshake, so the member sends no alert.
-    assert_rejected(&cluster, &cluster.node(), Denial::ClosedConnection).await;
+    assert_rejected(&cluster, &cluster.node(), Denial::Certificate).await;
 
     let rpc = cluster.rpc(Some(&cluster.application("ann").await)).await;
     rpc.call(pb::PutRequest::new("k", "v"))

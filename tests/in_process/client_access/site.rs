@@ -90,7 +90,7 @@ impl InProcessMember {
             },
             names: vec!["127.0.0.1".into()],
             client_cert_auth: false,
-            serves_clients: false,
+            serves_clients: true,
             clock: kvorum_peer::WallClock::default(),
         };
         create_ca(&options, "a").expect("a CA");

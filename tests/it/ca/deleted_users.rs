@@ -28,12 +28,10 @@ fn etcd_deletion_ends_all_access_under_the_name() {
     until(|| succeeded(&member.run_cli(&["user", "get", "till"])));
 
     let issue = |user: &str, flags: &[&str]| member.issue(&dir.path().join(user), user, flags);
-    let [ops, ada, no_user] = ["ops", "ada", "eve"].map(|user| issue(user, &["--admin"]));
+    let [ops, ada, eve] = ["ops", "ada", "eve"].map(|user| issue(user, &["--admin"]));
     let shop = issue("shop", &["--prefix=/shop/"]);
     let declared = issue("till", &[]);
-    for user in ["ada", "root"] {
-        member.run_ok(&["user", "add", user, "--no-password"]);
-    }
+    member.run_ok(&["user", "add", "root", "--no-password"]);
     let token = member.run_ok(&["admin", "add", "guest", "--remote"]);
 
     let delete = |user| succeeded(&member.etcdctl(&ops, &["user", "delete", user]));
@@ -63,7 +61,7 @@ fn etcd_deletion_ends_all_access_under_the_name() {
     let namesake = member.issue(&dir.path().join("new"), "shop", &[]);
     let served =
         |all: [&Files; 3]| all.map(|files| files.is_accepted(member.address(), "/version"));
-    assert_eq!(served([&ada, &no_user, &shop]), [false; 3]);
+    assert_eq!(served([&ada, &eve, &shop]), [false; 3]);
     assert_eq!(
         served([&namesake, &declared, &member.admin_files()]),
         [true; 3]

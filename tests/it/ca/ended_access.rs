@@ -146,11 +146,9 @@ fn deleted_administrator_loses_all_access_and_a_refused_deletion_ends_none() {
         .started();
     until(|| succeeded(&member.run_cli(&["user", "get", "shop"])));
 
-    let [ada, bob, no_user] =
+    let [ada, bob, eve] =
         ["ada", "bob", "eve"].map(|user| member.issue(&dir.path().join(user), user, &["--admin"]));
-    for user in ["ada", "bob", "root"] {
-        member.run_ok(&["user", "add", user, "--no-password"]);
-    }
+    member.run_ok(&["user", "add", "root", "--no-password"]);
     member.issue(&dir.path().join("shop"), "shop", &[]);
     let delete = |name: &str| {
         let body = json!({"delete_user": {"name": name}}).to_string();
@@ -162,7 +160,7 @@ fn deleted_administrator_loses_all_access_and_a_refused_deletion_ends_none() {
         assert_eq!(delete(name).ok(), Some(status), "{name}");
     }
     assert!(
-        [&member.admin_files(), &no_user, &bob]
+        [&member.admin_files(), &eve, &bob]
             .into_iter()
             .all(has_access)
     );

@@ -26,7 +26,7 @@ fn run(member: &Member, args: &[&str]) -> String {
     until(|| succeeded(&member.run_cli(args)))
 }
 
-fn restore(member: &Member, flags: &[&str]) -> String {
+pub(super) fn restore(member: &Member, flags: &[&str]) -> String {
     let mut command = member.cli_with_settings(&["restore", "--replace-files"]);
     let command = command.args(flags).current_dir(member.dir().path());
     succeeded(&output(command)).expect("restores")
@@ -51,7 +51,7 @@ fn serials_of(member: &Member, user: &str) -> Vec<String> {
 }
 
 /// Returns `true` if the password is that of the user.
-async fn signs_in(member: &Member, user: &str, password: &str) -> bool {
+pub(super) async fn signs_in(member: &Member, user: &str, password: &str) -> bool {
     let request = AuthenticateRequest {
         name: user.to_owned(),
         password: password.to_owned(),
@@ -61,7 +61,7 @@ async fn signs_in(member: &Member, user: &str, password: &str) -> bool {
     is_served_async(Denial::Password, async || rpc.call(request.clone()).await).await
 }
 
-fn set_password(member: &Member, user: &str, password: &str) {
+pub(super) fn set_password(member: &Member, user: &str, password: &str) {
     let input = member.dir().path().join("password");
     fs::write(&input, format!("{password}\n")).expect("writes");
     let mut passwd = member.cli(&["user", "passwd", user, "--interactive=false"]);
@@ -484,31 +484,6 @@ async fn restore_keeps_a_lift_only_if_the_chosen_state_has_it() {
         assert_eq!(reads(&member, &app, "k").await, is_accepted, "{source}");
         member.stop();
     }
-}
-
-#[tokio::test]
-async fn snapshot_restore_records_the_later_keys_of_applications() {
-    let dir = TestDir::new("going-back-later-key");
-    let keys = BackupKeys::new(&dir);
-    let mut member = Member::with_ca(&dir, "a")
-        .flag(keys.member_flag())
-        .started();
-    member.issue(&dir.path().join("first"), "app", &["--all-keys"]);
-    let first = serials_of(&member, "app").remove(0);
-    let file = dir.path().join("saved.db").display().to_string();
-    run(&member, &["snapshot", "save", &file]);
-    let later = member.issue(&dir.path().join("second"), "app", &["--all-keys"]);
-    member.stop();
-
-    restore(&member, &["--from=saved.db", &keys.recovery_flag()]);
-    member.start();
-    assert!(reads(&member, &later, "k").await);
-
-    let mut listed = serials_of(&member, "app");
-    listed.retain(|serial| *serial != first);
-    assert_eq!(listed.len(), 1, "{listed:?}");
-    run(&member, &["cert", "revoke", &listed[0]]);
-    later.wait_until_rejected(member.address()).await;
 }
 
 /// Recovers from the only voter of a cluster, which is possible once it is fenced.

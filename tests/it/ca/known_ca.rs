@@ -51,7 +51,8 @@ impl KnownCa {
     /// Returns the TLS configuration of a member's join listener with this certificate.
     pub(crate) fn join_server(&self, bundle: &KeyPairChain) -> Arc<ServerConfig> {
         let trust = TrustStore::new(self.domain, vec![self.root.certificate.clone()]);
-        Arc::new(tls::join_server_config(bundle, Arc::new(trust)).expect("valid"))
+        let config = tls::join_server_config(bundle, &trust, Arc::new(|_, _| Ok(())));
+        Arc::new(config.expect("valid"))
     }
 
     /// Issues a certificate for the member in `data_dir`.

@@ -2,6 +2,7 @@
 //!
 //! Start with `first_start`.
 
+mod administrators;
 mod clients;
 mod clock_skew;
 mod console;
@@ -24,6 +25,7 @@ mod key_origins;
 pub(crate) mod known_ca;
 mod kubernetes;
 mod lease_owners;
+mod listed_keys;
 mod load;
 mod namespaces;
 mod readmission;
@@ -40,6 +42,7 @@ mod self_replacement;
 mod shared_name;
 mod strict_chain;
 pub(crate) mod theft;
+mod withheld_access;
 
 use std::process::Output;
 
@@ -61,4 +64,16 @@ pub(crate) fn voters(list: &Output) -> usize {
         member["isLearner"] != Value::Bool(true) && member["clientURLs"].is_array()
     };
     members.iter().filter(is_voter).count()
+}
+
+/// Returns the arguments of the `kvorum access accept` command in the part of a text that follows `subject`.
+fn accept_command<'a>(text: &'a str, subject: &str) -> Vec<&'a str> {
+    let command = text
+        .split_once(subject)
+        .and_then(|(_, rest)| rest.split_once("`kvorum "))
+        .and_then(|(_, rest)| rest.split_once('`'));
+    let (command, _) = command.unwrap_or_else(|| panic!("no command for {subject} in {text}"));
+
+    assert!(command.starts_with("access accept "), "{command}");
+    command.split(' ').collect()
 }

@@ -40,7 +40,8 @@ pub(super) fn accepts_peer(member: &Member, domain: TrustDomain, peer: &KeyPairC
 fn rotation_rejects_forgeries_and_keeps_recorded_keys() {
     let dir = TestDir::new("retired-root");
     let console = SocketAddr::from(([127, 0, 0, 1], free_port()));
-    let mut member = Member::with_ca(&dir, "a");
+    // From level 5 on, a forged client is rejected anyway.
+    let mut member = Member::with_ca(&dir, "a").flag("--max-feature-level=4");
     let ca = with_known_authority(&mut member, Timestamp::now());
     member.set_flags([format!("--listen-console-url=https://{console}")]);
     member.start();

@@ -328,9 +328,10 @@ fn stolen_disk_opens_nothing_after_a_lockout() {
     );
 
     let attempts = attack(&thief, &loot, first, console, &dir.path().join("before"));
-    assert!(
-        attempts.iter().all(|(_, has_worked)| *has_worked),
-        "{attempts:?}"
+    let failed = attempts.iter().filter(|(_, has_worked)| !has_worked);
+    assert_eq!(
+        Vec::from_iter(failed.map(|(attempt, _)| *attempt)),
+        ["forged administrator", "forged client"]
     );
 
     loot.token = new_token();
@@ -416,7 +417,6 @@ fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
     let billing = issue(2, "billing", &["--prefix", "/billing/"]);
     let scanner = issue(2, "scanner", &["--all-keys"]);
     let of_rejected_user = issue(1, "mallory", &["--admin"]);
-    cluster.members[0].run_ok(&["user", "add", "mallory", "--no-password"]);
     let renewed = issue(0, "till", &["--managed"]);
     let elsewhere = issue(1, "bob", &["--admin"]);
     issue(1, "shop", &["--prefix", "/shop/"]);

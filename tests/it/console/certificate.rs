@@ -288,16 +288,14 @@ fn console_tokens_enroll_clients() {
         assert_eq!(row["kind"], kind, "{row}");
     }
 
-    let files = ["eve.crt", "eve.key"].map(|name| dir.path().join("eve").join(name));
-    let eve = (&*files[0], &*files[1]);
-    let browser = Https::new(&address(&member), &member.pki("ca.pem"), Some(eve));
+    let sign_in = |user: &str| {
+        let file = |extension| dir.path().join(user).join(format!("{user}.{extension}"));
+        let files = (&*file("crt"), &*file("key"));
+        let browser = Https::new(&address(&member), &member.pki("ca.pem"), Some(files));
+        post(&browser, "/admin/v1/login/certificate", "", &json!({})).status
+    };
 
-    // The certificate's subject must be an existing user.
-    let path = "/admin/v1/login/certificate";
-    assert_eq!(post(&browser, path, "", &json!({})).status, 401);
-
-    let add = json!({"add_user": {"name": "eve", "password": null}});
-    let added = post(&plain, "/admin/v1/users/change", &cookie, &add);
-    assert_eq!(added.status, 200, "{}", added.body);
-    assert_eq!(post(&browser, path, "", &json!({})).status, 200);
+    // An administrator's certificate comes with its user. An application's does not open the console.
+    assert_eq!(sign_in("eve"), 200);
+    assert_eq!(sign_in("app"), 401);
 }

@@ -394,7 +394,6 @@ fn second_run_succeeds_only_if_nothing_differs() {
         assert!(run(command, 0).contains("nothing changed"), "{command}");
     }
 
-    run("user add web --no-password", 0);
     assert!(run("app add web", 7).contains("differs in its type"));
     run("cert revoke --user web", 0);
     assert!(run("admin add web", 7).contains("is revoked"));

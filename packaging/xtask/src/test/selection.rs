@@ -22,6 +22,7 @@ pub(super) const SCALED_DOWN_TESTS: &[&str] = &[
     "crash_keeps_records_and_applied_index_consistent",
     "crash_loses_no_flushed_data",
     "crash_preserves_exactly_acknowledged_batches",
+    "credential_has_what_it_has_in_both_states_after_every_way_back",
     "delivers_every_event_once_in_order",
     "ended_access_stays_ended_and_other_access_continues",
     "every_restorable_point_is_a_state_that_existed",

@@ -1,9 +1,10 @@
 //! `kvorum access`: everyone who can get in.
 
 use anyhow::Result;
-use clap::Args;
+use clap::{Args, Subcommand};
 use kvorum_admin_api::access_list::{
-    AccessCredential, AccessEntry, AccessLevel, AccessList, CredentialKind,
+    AcceptCredentialsRequest, AccessCredential, AccessEntry, AccessLevel, AccessList,
+    CredentialKind, PendingCredential,
 };
 use kvorum_admin_api::endpoints;
 use kvorum_types::Timestamp;
@@ -14,19 +15,43 @@ use crate::output::report::{JsonFlag, table};
 
 #[derive(Debug, Args)]
 #[command(
+    args_conflicts_with_subcommands = true,
     after_help = "Prints one line for each credential. The last use is that of the name; --json also has that of each key.\n\n\
                   To end all access under a name, run `kvorum user delete NAME`, or delete its section in kvorum.toml. To end one\n\
                   credential, run `kvorum cert revoke ID` or `kvorum token revoke ID`."
 )]
 pub(crate) struct AccessArgs {
+    #[command(subcommand)]
+    command: Option<AccessCommand>,
     #[command(flatten)]
     cluster: EndpointArgs,
     #[command(flatten)]
     json: JsonFlag,
 }
 
+#[derive(Debug, Subcommand)]
+enum AccessCommand {
+    /// Accept credentials that a restore has withheld, or keys of which the cluster has no record. Their clients need no new files
+    Accept {
+        /// IDs as `kvorum access`, `kvorum status` or the restore has shown them
+        #[arg(value_name = "ID", required = true)]
+        ids: Vec<String>,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
+}
+
 impl AccessArgs {
     pub(crate) fn run(self) -> Result<String> {
+        if let Some(AccessCommand::Accept { ids, cluster }) = self.command {
+            let accepted = escape_for_terminal(&ids.join(", "));
+            let request = AcceptCredentialsRequest { ids };
+            cluster
+                .client()?
+                .call(endpoints::AcceptCredentials, &request)?;
+            return Ok(format!("Accepted {accepted}.\n"));
+        }
+
         let list = self.cluster.client()?.get(endpoints::ListAccess)?;
         self.json.render(&list, describe)
     }
@@ -51,7 +76,41 @@ fn describe(list: &AccessList) -> String {
         "ORIGIN",
     ];
     let notes = escape_for_terminal(&list.notes().join(" "));
-    format!("{}\n{notes}\n", table(header, rows))
+    let pending = describe_pending(&list.pending);
+    format!("{}\n{notes}\n{pending}", table(header, rows))
+}
+
+fn describe_pending(pending: &[PendingCredential]) -> String {
+    if pending.is_empty() {
+        return String::new();
+    }
+
+    let row = |held: &PendingCredential| {
+        let kind = if held.is_administrator {
+            "administrator"
+        } else {
+            "user"
+        };
+        let reason = if held.is_withheld {
+            "withheld"
+        } else {
+            "no record"
+        };
+        [
+            held.name.clone(),
+            kind.to_owned(),
+            reason.to_owned(),
+            held.id.clone(),
+            held.serial.clone().unwrap_or_default(),
+            held.origin.clone(),
+        ]
+    };
+    let header = ["PENDING", "TYPE", "REASON", "ID", "SERIAL", "ORIGIN"];
+    format!(
+        "\n{}\nRun `kvorum access accept ID` for those that you recognize. For the others, run `kvorum cert revoke --unlisted SERIAL`, \
+         `kvorum user passwd NAME` or `kvorum user delete NAME`.\n",
+        table(header, Vec::from_iter(pending.iter().map(row)))
+    )
 }
 
 fn row(entry: &AccessEntry, credential: Option<&AccessCredential>) -> [String; 7] {

@@ -11,7 +11,7 @@ use crate::output::report::JsonFlag;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AdminCommand {
-    /// Issue an administrator certificate, which allows every kvorum command from any host
+    /// Give a user the root role and a certificate, which allows every kvorum command from any host
     Add(IssueArgs),
     /// Renew the administrator certificates in a directory
     #[command(after_help = RENEW_HELP)]
@@ -63,7 +63,7 @@ impl AdminCommand {
     }
 }
 
-/// An administrator needs no user or role: the certificate itself carries the rights.
+/// The cluster grants the root role together with the certificate.
 struct Administrator;
 
 impl Holder for Administrator {

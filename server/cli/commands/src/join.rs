@@ -226,8 +226,10 @@ fn use_token(
     owner::as_owner(dir, || {
         let joined = kvorum_trust::join(token, &options(settings));
         // The cluster may have rejected this host for being the earlier member.
-        if let Some(kept) = kept.filter(|_| joined.is_err()) {
-            set_aside::move_back(dir, &kept);
+        match kept {
+            Some(kept) if joined.is_err() => set_aside::move_back(dir, &kept),
+            Some(kept) => set_aside::hand_over_certificates(dir, &kept),
+            None => {}
         }
 
         let joined = joined?;

@@ -43,7 +43,8 @@ are the latest in the backups. For S3, set AWS_ACCESS_KEY_ID and the related var
 environment or in /etc/kvorum/kvorum.env.";
 
 const DRILL_NOTICE: &str = "Backups and notifications are paused. Once the original cluster is permanently gone, run \
-                            `kvorum config unset restore-drill`.\n";
+                            `kvorum config unset restore-drill`.\nThis copy has the key of the cluster CA, with which it can pose \
+                            as a member of the original: wipe its data directory after the drill.\n";
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
@@ -204,9 +205,13 @@ impl RestoreArgs {
 
         // The identity is written last. With it, the restore is complete, and only a later step has failed.
         let dir = &current.data_dir;
-        if let Some(kept) = kept.filter(|_| created.is_err() && !dir.join(IDENTITY).exists()) {
+        if let Some(kept) = kept {
             owner::as_owner(dir, || {
-                set_aside::move_back(dir, &kept);
+                if created.is_err() && !dir.join(IDENTITY).exists() {
+                    set_aside::move_back(dir, &kept);
+                } else {
+                    set_aside::hand_over_certificates(dir, &kept);
+                }
                 Ok(())
             })?;
         }

@@ -53,6 +53,15 @@ pub(crate) fn move_back(data_dir: &Path, kept: &Path) {
     }
 }
 
+/// Lets the new member take care of the certificates that the one in `kept` has managed. Call it as the owner of the directory.
+pub(crate) fn hand_over_certificates(data_dir: &Path, kept: &Path) {
+    if let Err(error) = kvorum_trust::inherit_managed(kept, data_dir) {
+        eprintln!(
+            "warning: the new member does not renew the earlier one's managed certificates: {error}"
+        );
+    }
+}
+
 /// Checks that a restore can use a directory once [`move_member`] has run, which leaves foreign entries in place.
 pub(crate) fn check_empty_after_move(dir: &Path) -> Result<()> {
     if check_empty(dir).is_ok() {

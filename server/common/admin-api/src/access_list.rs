@@ -1,5 +1,6 @@
 //! Everyone who can get in, with their rights and credentials. Times are in Unix seconds.
 
+use kvorum_types::shell_quote;
 use serde::{Deserialize, Serialize};
 
 use crate::ca::CertificateIssuer;
@@ -16,6 +17,63 @@ pub struct AccessList {
     pub unreachable_members: Vec<String>,
     /// True if the member has no quorum, and reports its last known state.
     pub is_stale: bool,
+    /// Credentials that are not on the list, and that `AcceptCredentials` can add to it.
+    #[serde(default)]
+    pub pending: Vec<PendingCredential>,
+}
+
+/// A credential, or a user with its roles, that an administrator has yet to accept or revoke.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct PendingCredential {
+    /// ID by which it is accepted: `key:` and the start of the key's SHA-256, or `password:` or `user:` and the user's name.
+    pub id: String,
+    /// Name of its user.
+    pub name: String,
+    /// Serial number by which a certificate is revoked; otherwise `None`.
+    pub serial: Option<String>,
+    /// True if its holder would be an administrator.
+    pub is_administrator: bool,
+    /// True if a restore or a recovery has withheld it, and false for a key of which the cluster has no record.
+    pub is_withheld: bool,
+    /// Where its key was generated, or the address of its client; otherwise empty.
+    pub origin: String,
+}
+
+/// Request body of `AcceptCredentials`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct AcceptCredentialsRequest {
+    /// IDs of pending credentials.
+    pub ids: Vec<String>,
+}
+
+impl PendingCredential {
+    /// Returns the ID of the key with this digest. A forger chooses the serial number of a certificate, but cannot choose this.
+    #[must_use]
+    pub fn id_of_key(sha256: &[u8]) -> String {
+        let start = sha256.first_chunk().copied().unwrap_or_default();
+        format!("key:{:020x}", u128::from_be_bytes(start) >> 48)
+    }
+
+    /// Returns the ID of a user's password.
+    #[must_use]
+    pub fn id_of_password(user: &str) -> String {
+        format!("password:{user}")
+    }
+
+    /// Returns the ID of a user, whose credentials are accepted one by one.
+    #[must_use]
+    pub fn id_of_user(user: &str) -> String {
+        format!("user:{user}")
+    }
+
+    /// Returns the command that accepts the credential with this ID.
+    #[must_use]
+    pub fn command(id: &str) -> String {
+        format!("kvorum access accept {}", shell_quote(id))
+    }
 }
 
 /// All access under one name.
@@ -47,7 +105,7 @@ pub struct AccessEntry {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum HolderKind {
-    /// A user, or an administrator who has only a certificate.
+    /// A user or an administrator.
     #[default]
     User,
     /// An application.
@@ -146,6 +204,9 @@ impl AccessList {
         let mut notes = vec!["Root on a member's host is always an administrator.".to_owned()];
         if self.is_stale {
             notes.push("This member has no quorum, and shows its last known state.".to_owned());
+        }
+        if !self.pending.is_empty() {
+            notes.push("Some credentials are pending; `kvorum access` lists them.".to_owned());
         }
         if !self.unreachable_members.is_empty() {
             notes.push(format!(

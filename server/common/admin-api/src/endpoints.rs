@@ -1,6 +1,6 @@
 //! All endpoints of the admin API. Their access rules and handlers are in the route table of `admin-http`.
 
-use crate::access_list::AccessList;
+use crate::access_list::{AcceptCredentialsRequest, AccessList};
 use crate::applications::{
     ApplicationCredentials, ApplicationsResponse, CreateApplicationRequest,
     DeleteApplicationRequest, GrantAccessRequest, ReissueCredentialsRequest, SetupProgress,
@@ -303,6 +303,8 @@ endpoints! {
     // Users and applications
     /// Everyone who can get in, with their rights and credentials
     ListAccess: Get "/access" (Empty) -> AccessList, compressed;
+    /// Adds withheld or unrecorded credentials to the list of those that get in
+    AcceptCredentials: Post "/access/accept" (AcceptCredentialsRequest) -> Empty;
     /// Users and roles
     ListUsers: Get "/users" (Empty) -> UsersResponse;
     /// Explains whether a user may read and write keys
@@ -317,7 +319,7 @@ endpoints! {
     GrantApplicationAccess: Post "/applications/grant" (GrantAccessRequest) -> Empty;
     /// Changes the keys that an application may access
     UpdateApplicationAccess: Post "/applications/access" (UpdateAccessRequest) -> Empty;
-    /// Issues new credentials for an application
+    /// Issues new credentials for an application, or a certificate for an observer
     ReissueCredentials: Post "/applications/credentials" (ReissueCredentialsRequest) -> ApplicationCredentials;
     /// Dismisses or restores the warning about a failing instance
     DismissInstance: Post "/applications/dismiss" (DismissInstanceRequest) -> Empty;

@@ -6,6 +6,7 @@ use kvorum_types::Timestamp;
 use rustls::CertificateError as RustlsError;
 use rustls_pki_types::UnixTime;
 
+use crate::trust_store::unix_time;
 use crate::{PublicKeyDigest, Serial, TrustDomain};
 
 /// Reasons why a certificate is rejected.
@@ -48,6 +49,23 @@ pub enum CertificateError {
          a new one with `kvorum app add NAME`"
     )]
     AccessEnded,
+    /// The cluster CA has signed the certificate, but its key has no record.
+    #[error(
+        "this cluster has no record of the certificate's key, which was issued by a copy of the cluster, or after the state \
+         that it went back to: if you recognize the client, run the `kvorum access accept` command that `kvorum status` shows"
+    )]
+    Unrecorded,
+    /// A way back has withheld the key.
+    #[error(
+        "a restore or a recovery has withheld the certificate: if you recognize it, run the `kvorum access accept` command \
+         that `kvorum access` shows"
+    )]
+    Withheld,
+    /// A member's certificate was presented as that of a client. Contains its description.
+    #[error(
+        "{0} is for connections between members: use a client certificate, created by `kvorum app add NAME`"
+    )]
+    MemberCertificate(String),
     /// The certificate is self-signed, and its key is not that of a declared user with access.
     #[error(
         "no [users] section gives access to the key {0}: add one to the configuration file and reload the service; if it \
@@ -125,12 +143,22 @@ pub enum CertificateError {
 }
 
 impl CertificateError {
+    /// Returns the error for access that has ended at `not_after`.
+    #[must_use]
+    pub fn expired(now: Timestamp, not_after: Timestamp) -> Self {
+        Self::Expired {
+            time: unix_time(now),
+            not_after: unix_time(not_after),
+        }
+    }
+
     /// Returns `true` if the certificate is revoked or expired. These errors follow the check of its signature, or of the
     /// record of its key, so the name in it is genuine.
-    pub(crate) const fn is_ended_access(&self) -> bool {
+    #[must_use]
+    pub const fn is_ended_access(&self) -> bool {
         matches!(
             self,
-            Self::Expired { .. } | Self::Revoked(_) | Self::UserRevoked(_)
+            Self::Expired { .. } | Self::Revoked(_) | Self::UserRevoked(_) | Self::Withheld
         )
     }
 

@@ -90,8 +90,6 @@ pub struct CertificateIdentity {
     pub not_after: Timestamp,
     /// SHA-256 of the public key.
     pub key_sha256: [u8; 32],
-    /// True if the configuration file declares the key. Nothing else is then taken from the certificate.
-    pub is_declared: bool,
 }
 
 impl CertificateIdentity {
@@ -129,7 +127,6 @@ impl CertificateIdentity {
             serial: Serial::from_bytes(leaf.raw_serial()),
             not_after: Timestamp::from_unix_s(leaf.validity().not_after.timestamp()),
             key_sha256: sha256(leaf.public_key().raw),
-            is_declared: false,
         })
     }
 

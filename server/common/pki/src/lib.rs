@@ -24,6 +24,7 @@ pub mod tls;
 mod ca;
 mod certificate_error;
 mod chain;
+mod client_claim;
 mod crypto_provider;
 mod declared_key;
 mod der;
@@ -44,6 +45,7 @@ pub use chain::{
     CertificateChain, KeyPairChain, certificates_from_pem, certificates_to_pem, fingerprint,
     spki_sha256,
 };
+pub use client_claim::ClientClaim;
 pub use crypto_provider::provider;
 pub use declared_key::{PublicKeyDigest, declared_certificate};
 pub use error::PkiError;
@@ -55,5 +57,5 @@ pub use serial::Serial;
 pub use subject::CertificateSubject;
 pub use tls::ReloadableTls;
 pub use trust_domain::TrustDomain;
-pub use trust_store::{CertificatePurpose, KeyRecord, RetiredRoots, TrustStore};
+pub use trust_store::{CertificatePurpose, RetiredRoots, TrustStore};
 pub use validity::{MEMBER_CERT_LIFETIME, Validity};

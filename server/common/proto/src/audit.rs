@@ -70,6 +70,7 @@ operations! {
     CertificateEnrolled "certificate enrolled",
     CertificateRevoked "certificate revoked",
     RevocationRemoved "revocation removed",
+    CredentialAccepted "credential accepted",
     JoinTokenCreated "join token created",
     JoinTokenRevoked "join token revoked",
     JoinTokenReused "join token reused",

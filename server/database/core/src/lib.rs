@@ -11,6 +11,7 @@
 // `clippy.toml` lists what would break that. No module may allow it.
 #![forbid(clippy::disallowed_methods, clippy::disallowed_types)]
 
+pub mod administrators;
 pub mod alarm;
 pub mod auth;
 pub mod backend;

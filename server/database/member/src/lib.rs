@@ -83,7 +83,7 @@ pub use runtime::nospace_recovery::NospaceRecovery;
 pub use settings::SettingsHandle;
 pub use snapshot::download::{SnapshotChunk, SnapshotError, SnapshotStream};
 pub use snapshot::site_state::{
-    DISMISSALS_RECORD, RESTORED_RECORDS, SITE_RECORD, SiteState, StateRows,
+    DISMISSALS_RECORD, SITE_RECORD, SiteState, StateRows, WITHHELD_USER_RECORDS, restored_records,
 };
 pub use start_error::{BootstrapError, StartError};
 pub use state::auth::password_hasher::PasswordError;

@@ -168,6 +168,14 @@ impl<T> Record<T> {
         decoded.map(Some)
     }
 
+    /// Returns the readable values of all records that [`of`](Self::of) names.
+    #[must_use]
+    pub fn all(&self, tables: &ConsoleStore) -> Vec<T> {
+        let records = tables.records_with_prefix(&self.name);
+        let stored = records.filter(|record| !record.value.is_empty());
+        Vec::from_iter(stored.filter_map(|record| (self.decode)(&record.value).ok()))
+    }
+
     /// Edits the value, and replicates the result if it differs. If another member was faster, edits that member's value.
     ///
     /// # Errors

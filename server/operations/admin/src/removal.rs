@@ -1,22 +1,27 @@
 //! The removal of a user or an application, which ends all access under that name.
 //!
-//! Deleting the user is not enough: an administrator's certificate needs no user, and any other would open the next account of
-//! that name.
+//! Deleting the user is not enough: a certificate would open the next account of that name.
 
+use kvorum_backup::WithheldUser;
 use kvorum_core::auth::ROOT_USER;
 use kvorum_member::{AdminError, Admission, AuthInfo, Error};
 use kvorum_proto::kvorumpb::auth_op::Op;
 use kvorum_trust::MemberCa as _;
 
+use crate::access_list::pending;
 use crate::context::Admin;
 use crate::session_epoch;
 
-/// Returns `true` if a name has a user, or credentials that need none, as an administrator's certificate does.
+/// Returns `true` if a name has a user, or credentials without one, also pending ones.
 pub(crate) fn is_in_use(admin: &Admin, name: &str) -> bool {
     let member = &admin.member;
+    let is_pending = || pending::list(member).iter().any(|held| held.name == name);
+
     // A token without a name is for anyone.
     !name.is_empty()
-        && (member.auth().store().user(name).is_some() || member.ca_state().has_credentials(name))
+        && (member.auth().store().user(name).is_some()
+            || member.ca_state().has_credentials(name)
+            || is_pending())
 }
 
 /// Ends the sessions, login links, keys and tokens of a name, and deletes its user if there is one. The caller has caught up
@@ -38,6 +43,9 @@ pub(crate) async fn remove(admin: &Admin, name: &str) -> Result<(), AdminError> 
     // Administrators may remove themselves, so the remaining steps cannot depend on the requester.
     let rest = async {
         member.ca().end_keys_of(name).await?;
+        if let Some(withheld) = WithheldUser::get(&member.console(), name) {
+            withheld.forget(member).await?;
+        }
 
         match member.auth().change(&AuthInfo::internal(), deletion).await {
             Ok(_) | Err(Error::UserNotFound) => {}

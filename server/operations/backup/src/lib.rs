@@ -31,6 +31,7 @@ mod site;
 pub use kvorum_member::StoreHash;
 pub use offline::SnapshotStatus;
 
+pub use access::WithheldUser;
 pub use backup_target::{AllowedPaths, BackupTarget, S3Config, TargetConfig, TargetError};
 pub use browse::{BackedUpVersion, BackupView, ViewEntry, ViewError, ViewPlan, ViewSource};
 pub use catalog::{Catalog, PlanError, RestorablePoint, RestorePlan, RestorePoint};

@@ -5,25 +5,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_admin_api::ErrorCode;
 use kvorum_core::Error;
-use kvorum_core::ca::{
-    CaError, CaState, ISSUING_KEY_AAD, ROOT_KEY_AAD, access_end, declared_serial,
-};
+use kvorum_core::ca::{CaError, CaState, ISSUING_KEY_AAD, ROOT_KEY_AAD};
 use kvorum_member::duty::Failure;
 use kvorum_member::{AdminError, ClusterKeySource};
 use kvorum_pki::age_keys::{PrivateKey, PublicKey};
 use kvorum_pki::seal::{self, ClusterKey};
 use kvorum_pki::secret_files::SecretFileError;
 use kvorum_pki::{
-    CertificateChain, CertificateSubject, IdentityKind, IssuingCa, KeyPair, KeyPairChain,
-    KeyRecord, PkiError, RetiredRoots, RootCa, Serial, TrustDomain, TrustStore, Validity, csr,
-    spki_sha256,
+    CertificateChain, CertificateSubject, IssuingCa, KeyPair, KeyPairChain, PkiError, RetiredRoots,
+    RootCa, Serial, TrustDomain, TrustStore, Validity, csr, spki_sha256,
 };
 use kvorum_proto::kvorumpb::revocation::Subject;
-use kvorum_proto::kvorumpb::{
-    CertificateKind, ClientKey, ClusterKeyUpdate, DeclaredKey, IssuingCaRecord, JoinErrorCode,
-    KeyRenewal,
-};
-use kvorum_types::Timestamp;
+use kvorum_proto::kvorumpb::{ClusterKeyUpdate, IssuingCaRecord, JoinErrorCode};
 use rustls_pki_types::CertificateDer;
 
 /// Error in a member's certificates or keys. The message includes recovery steps.
@@ -139,28 +132,6 @@ fn retired_roots(ca_state: &CaState) -> RetiredRoots {
         member_keys: statuses
             .map(|status| (status.member_id, status.key_sha256.to_vec()))
             .collect(),
-    }
-}
-
-fn key_record(key: &ClientKey) -> KeyRecord {
-    KeyRecord {
-        kind: match key.kind() {
-            CertificateKind::Admin => IdentityKind::Admin(key.user.clone()),
-            _ => IdentityKind::Client(key.user.clone()),
-        },
-        series: Serial::from_bytes(&key.series),
-        end: Timestamp::from_unix_s(access_end(key)),
-        is_renewed: key.renewal() != KeyRenewal::None && key.replaced_unix_s == 0,
-    }
-}
-
-/// The rights of a declared administrator come from its user's roles, so that they can change while it is connected.
-fn declared_record(key: &DeclaredKey) -> KeyRecord {
-    KeyRecord {
-        kind: IdentityKind::Client(key.user.clone()),
-        series: Serial::from_bytes(&declared_serial(&key.sha256)),
-        end: Timestamp::MAX,
-        is_renewed: false,
     }
 }
 
@@ -314,11 +285,8 @@ impl CaKeyStore {
         Ok((chain, root))
     }
 
-    /// Returns the trust store of the CA state.
+    /// Returns what the CA state says about signatures and members.
     pub(crate) fn trust_store(&self, ca_state: &CaState) -> TrustStore {
-        let revoked = ca_state
-            .revoked_serials()
-            .chain(ca_state.revoked_users.values());
         let roots = ca_state
             .roots
             .values()
@@ -326,14 +294,6 @@ impl CaKeyStore {
         let mut store = TrustStore::new(self.domain, roots.map(|root| der(&root.der)).collect());
         store.retired = retired_roots(ca_state);
         store.first_safe_root = ca_state.first_safe_root();
-        let keys = ca_state.client_keys.values();
-        store.client_keys = keys
-            .map(|key| (key.sha256.to_vec(), key_record(key)))
-            .collect();
-        let declared = ca_state.declared_users();
-        store.declared_keys = declared
-            .map(|key| (key.sha256.to_vec(), declared_record(key)))
-            .collect();
 
         let cross_signed = ca_state
             .issuer()
@@ -342,16 +302,9 @@ impl CaKeyStore {
         let former_roots = first_root.into_iter().chain(cross_signed.iter().rev());
         store.former_roots = former_roots.map(der).collect();
 
-        for subject in revoked.filter_map(|revocation| revocation.subject.as_ref()) {
-            match subject {
-                Subject::Serial(serial) => {
-                    let revoked = Serial::from_bytes(serial);
-                    if ca_state.is_issued_by_removed_member(serial) {
-                        store.permanently_revoked_serials.insert(revoked.clone());
-                    }
-                    store.revoked_serials.insert(revoked);
-                }
-                Subject::User(user) => drop(store.revoked_users.insert(user.clone())),
+        for revocation in ca_state.revoked_serials() {
+            if let Some(Subject::Serial(serial)) = &revocation.subject {
+                store.revoked_serials.insert(Serial::from_bytes(serial));
             }
         }
 

@@ -20,10 +20,11 @@ pub mod replacement;
 mod tests;
 
 pub use certificates::admin::CaChange;
-pub use certificates::client_auth::{ClientCertAuthenticator, ClientCertError, VerifiedClient};
+pub use certificates::client_auth::{ClientCertAuthenticator, VerifiedClient};
 pub use certificates::declared::create_certificate_dir;
 pub use certificates::issue::KeyOrigin;
 pub use certificates::listener_tls::ListenerTlsConfigs;
+pub use certificates::managed::inherit_managed;
 pub use certificates::member_certificate::has_certificate_for;
 pub use certificates::new_member::{create_ca, migrate_ca, saved_cluster_key};
 pub use certificates::options::CaOptions;

@@ -10,7 +10,7 @@ use crate::components::result_view;
 use crate::components::{CodeBlock, CommandLine, with_code};
 
 /// Shows the credentials in the dialog. They exist only in this view.
-pub(super) fn outcome(credentials: ApplicationCredentials) -> FormOutcome {
+pub(crate) fn outcome(credentials: ApplicationCredentials) -> FormOutcome {
     let title = format!("Credentials of {}", credentials.name);
     let credentials = Arc::new(credentials);
     FormOutcome::view(&title, result_view(move || view(Arc::clone(&credentials))))
@@ -66,7 +66,7 @@ fn view(credentials: Arc<ApplicationCredentials>) -> AnyView {
                 <a class="button primary" href=href download=archive.clone()>"Download "{archive.clone()}</a>
                 <p class="muted small">{contents}</p>
             </div>
-            <h3>"2. Unpack them on the application's host"</h3>
+            <h3>"2. Unpack them on the client's host"</h3>
             <CommandLine text=unpack/>
             <h3>"3. Connect"</h3>
             <div class="switch" role="group" aria-label="Client">{tabs}</div>

@@ -1,6 +1,6 @@
 //! Applications page: whether each application works, the details of one, and the dialog that creates one.
 
-mod credentials;
+pub(super) mod credentials;
 mod details;
 pub(super) mod forms;
 mod instances;

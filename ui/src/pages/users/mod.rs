@@ -4,8 +4,11 @@ mod access;
 mod passwords;
 mod tables;
 
+use kvorum_admin_api::applications::ReissueCredentialsRequest;
 use kvorum_admin_api::{Empty, Endpoint as _, UserChange, UsersResponse, endpoints};
+use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::ChangeFuture;
+use kvorum_ui_logic::components::dialogs::confirm::form::FormOutcome;
 use kvorum_ui_logic::pages::users::everyone::GROUPS;
 use kvorum_ui_logic::pages::users::roles::BUILT_IN_ROLES;
 use kvorum_ui_logic::pages::users::url::{self, ROLES_HREF, USERS_HREF};
@@ -19,6 +22,7 @@ use crate::components::{
     ConfirmContext, ConfirmDialog, DataTables, FilterBox, PageHeader, PrimaryLink, QueryTabs,
     fixed_options,
 };
+use crate::pages::applications::credentials;
 use crate::query::use_query;
 use crate::shortcuts::EscapeTarget;
 use access::AccessCard;
@@ -75,7 +79,9 @@ pub(crate) fn UsersPage() -> impl IntoView {
     confirm.open_on_query("add", move || {
         let form = match section.get() {
             Section::Role(role) => forms::grant_permission(&role, send_change),
-            _ => new_user::form(&store.get()?, send_change, PASSWORDS),
+            _ => new_user::form(&store.get()?, send_change, PASSWORDS, |name| {
+                Box::pin(issue_certificate(name))
+            }),
         };
         Some(form.into())
     });
@@ -166,6 +172,12 @@ fn close_on_esc(section: Memo<Section>) {
 }
 
 /// Sends a change to the server.
+async fn issue_certificate(name: String) -> Result<FormOutcome, ApiError> {
+    let request = ReissueCredentialsRequest { name, ttl_s: None };
+    let issued = api::call(endpoints::ReissueCredentials, &request).await?;
+    Ok(credentials::outcome(issued))
+}
+
 fn send_change(change: UserChange) -> ChangeFuture {
     Box::pin(async move { api::call(endpoints::ChangeUsers, &change).await.map(drop) })
 }

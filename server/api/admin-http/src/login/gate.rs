@@ -220,7 +220,7 @@ impl Gate {
         {
             Ok(CallerIdentity {
                 auth_info,
-                administrator: Some(_),
+                administrator: Some(administrator),
             }) => ConsoleCaller::Administrator(administrator, auth_info),
             _ => ConsoleCaller::Anonymous,
         }

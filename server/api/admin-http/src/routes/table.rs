@@ -177,6 +177,7 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
 
     // Users and applications
     with_query(ListAccess, Root, users::list_access),
+    with_body(AcceptCredentials, Root, admin::access_list::accept),
     with_query(ListUsers, Root, users::list),
     with_query(ExplainAccess, Root, users::access),
     with_body(ChangeUsers, Root, admin::user_changes::change),

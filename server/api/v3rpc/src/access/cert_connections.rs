@@ -1,11 +1,7 @@
-//! Open connections of clients with certificates of the cluster CA. Each certificate is verified again when the CA
-//! state changes, and its connection is closed once it is no longer accepted.
-//!
-//! Revocations take effect as soon as this member has applied them: no later request is served. Other changes, such as
-//! a lockout or a renewal, follow when the member has reloaded its trust store.
+//! Open connections of clients with certificates of the cluster CA. Each key is judged again when the CA state changes, and its
+//! connection is closed once it is no longer accepted. No request is served after this member has applied such a change.
 
 use std::cell::RefCell;
-use std::error::Error;
 use std::net::IpAddr;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -13,6 +9,7 @@ use std::time::Duration;
 
 use kvorum_core::ca::CaState;
 use kvorum_member::MemberHandle;
+use kvorum_pki::CertificateError;
 use kvorum_trust::{ClientCertAuthenticator, VerifiedClient};
 use rustls_pki_types::CertificateDer;
 use tokio::sync::watch;
@@ -27,9 +24,10 @@ const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Connections of one I/O thread with cluster certificates.
 pub(crate) struct CertConnections {
+    handle: MemberHandle,
     /// `None` if an external CA signs client certificates, or clients need none.
     authenticator: Option<ClientCertAuthenticator>,
-    /// Replicated CA state. Its change flag indicates whether there are revocations to check.
+    /// Replicated CA state. Its change flag indicates whether the keys must be judged again.
     ca_state: RefCell<watch::Receiver<Arc<CaState>>>,
     certificates: RefCell<Vec<Weak<ClientCertificate>>>,
 }
@@ -37,6 +35,7 @@ pub(crate) struct CertConnections {
 impl CertConnections {
     pub(crate) fn new(handle: &MemberHandle, options: &ServerOptions) -> Self {
         Self {
+            handle: handle.clone(),
             authenticator: options.client_authenticator.clone(),
             ca_state: RefCell::new(handle.watch_ca_state()),
             certificates: RefCell::default(),
@@ -49,21 +48,17 @@ impl CertConnections {
     }
 
     /// Identifies the client of a TLS handshake. Certificates of resumed sessions are verified again.
-    pub(crate) fn identify(
+    pub(crate) async fn identify(
         &self,
         verified: Option<&[CertificateDer<'static>]>,
         address: IpAddr,
-    ) -> Result<ClientIdentity, Box<dyn Error + Send + Sync>> {
+    ) -> Result<ClientIdentity, CertificateError> {
         let (Some(authenticator), Some(chain @ [_, ..])) = (&self.authenticator, verified) else {
             return Ok(ClientIdentity::from_chain(verified));
         };
 
-        let client = authenticator.identify(chain, address)?;
-        self.close_revoked();
-        if let Some(reason) = client.revocation_error(&self.ca_state.borrow().borrow()) {
-            return Err(reason.into());
-        }
-
+        // Nothing on this thread clears the change flag between the verdict and the registration.
+        let client = authenticator.identify(&self.handle, chain, address).await?;
         let certificate = Rc::new(ClientCertificate::from_cluster_ca(client));
         let mut certificates = self.certificates.borrow_mut();
         certificates.push(Rc::downgrade(&certificate));
@@ -75,32 +70,45 @@ impl CertConnections {
         if identity.certificate().is_none() {
             return Ok(());
         }
-        self.close_revoked();
+        self.follow_ca_state();
         identity.revocation_error().map_or(Ok(()), Err)
     }
 
-    /// Closes the connections of certificates that were revoked since the last call. If the CA state has not changed,
-    /// this costs a single atomic load.
-    fn close_revoked(&self) {
+    /// Judges all keys if the CA state has changed since the last call. Otherwise this costs a single atomic load.
+    fn follow_ca_state(&self) {
         let mut ca_state = self.ca_state.borrow_mut();
         // An error means that the member has stopped, so the state no longer changes.
-        if !ca_state.has_changed().unwrap_or(false) {
-            return;
-        }
-        let state = Arc::clone(&ca_state.borrow_and_update());
-        for certificate in self.open_certificates() {
-            let client = certificate.cluster_client();
-            if let Some(reason) = client.and_then(|client| client.revocation_error(&state)) {
-                certificate.revoke(Code::PermissionDenied, &reason.to_string());
-            }
+        if ca_state.has_changed().unwrap_or(false) {
+            ca_state.mark_unchanged();
+            self.close_rejected(|_| true);
         }
     }
 
-    /// Returns the certificates of all open connections.
-    fn open_certificates(&self) -> Vec<Rc<ClientCertificate>> {
+    /// Judges the keys of the selected clients, and closes the connections of those that are no longer accepted.
+    fn close_rejected(&self, is_selected: impl Fn(&VerifiedClient) -> bool) {
+        let Some(authenticator) = &self.authenticator else {
+            return;
+        };
         let mut open = self.certificates.borrow_mut();
         open.retain(|certificate| certificate.strong_count() > 0);
-        open.iter().filter_map(Weak::upgrade).collect()
+
+        for certificate in open.iter().filter_map(Weak::upgrade) {
+            let client = certificate.cluster_client();
+            let selected = client.filter(|client| is_selected(client));
+            let Some(Err(error)) = selected.map(|client| authenticator.check(client)) else {
+                continue;
+            };
+
+            // The client may have new files, or this member may be behind. etcd's clients resume a watch after `Unavailable`,
+            // on a new connection, but give it up after `PermissionDenied`.
+            let code = match error {
+                CertificateError::Expired { .. } | CertificateError::Unrecorded => {
+                    Code::Unavailable
+                }
+                _ => Code::PermissionDenied,
+            };
+            certificate.revoke(code, &error.to_string());
+        }
     }
 
     /// Checks the connections until the member stops.
@@ -114,48 +122,20 @@ impl CertConnections {
         loop {
             tokio::select! {
                 changed = ca_state.changed() => match changed {
-                    Ok(()) => self.close_revoked(),
+                    Ok(()) => self.follow_ca_state(),
                     Err(_) => return,
                 },
+                // Below feature level 5, a retired root ends the keys that have no record.
                 changed = authenticator.changed() => {
                     if !changed {
                         return;
                     }
-                    self.reverify(&authenticator, |_| true).await;
+                    self.close_rejected(|_| true);
                 }
                 _ = expiry_timer.tick() => {
-                    self.reverify(&authenticator, |client| authenticator.is_past_its_end(client)).await;
+                    self.close_rejected(|client| authenticator.is_past_its_end(client));
                 }
             }
-        }
-    }
-
-    /// Verifies the selected clients again, and closes the connections of those that are no longer accepted.
-    async fn reverify(
-        &self,
-        authenticator: &ClientCertAuthenticator,
-        is_selected: impl Fn(&VerifiedClient) -> bool,
-    ) {
-        for certificate in self.open_certificates() {
-            let Some(client) = certificate
-                .cluster_client()
-                .filter(|client| is_selected(client))
-            else {
-                continue;
-            };
-
-            match authenticator.check(client) {
-                Ok(()) => {}
-                // The client may have new files. etcd's clients resume a watch after this code, on a new connection, but
-                // give it up after `PermissionDenied`.
-                Err(error) if error.is_expiry() => {
-                    certificate.revoke(Code::Unavailable, &error.to_string())
-                }
-                Err(error) => certificate.revoke(Code::PermissionDenied, &error.to_string()),
-            }
-
-            // There can be thousands of connections.
-            tokio::task::yield_now().await;
         }
     }
 }

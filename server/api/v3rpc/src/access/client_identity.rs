@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use kvorum_core::auth::ROOT_USER;
-use kvorum_member::{AdminIdentity, Credential};
+use kvorum_member::{AdminIdentity, Credential, MemberHandle};
 use kvorum_proto::kvorumpb::PresentedKey;
 use kvorum_trust::VerifiedClient;
 use rustls_pki_types::CertificateDer;
@@ -33,8 +33,8 @@ pub(crate) struct ClientCertificate {
     user: Option<Arc<str>>,
     /// Set if the cluster CA has signed the certificate.
     cluster_client: Option<VerifiedClient>,
-    /// True for an administrator certificate of the cluster CA.
-    is_administrator: bool,
+    /// Set for an administrator certificate of the cluster CA.
+    administrator_key: Option<Arc<PresentedKey>>,
     /// Account and host of the administrator on the Unix socket, who needs no certificate.
     local_name: Option<Arc<str>>,
     /// Set once the certificate is no longer accepted, with the status that ends its calls.
@@ -46,7 +46,7 @@ impl ClientCertificate {
     pub(crate) fn from_cluster_ca(client: VerifiedClient) -> Self {
         Self {
             user: client.user().map(Arc::from),
-            is_administrator: client.administrator().is_some(),
+            administrator_key: client.administrator().map(|_| Arc::clone(client.key())),
             cluster_client: Some(client),
             ..Self::default()
         }
@@ -114,8 +114,8 @@ impl ClientIdentity {
         }
 
         match user {
-            Some(user) if certificate.is_administrator => {
-                Credential::AdministratorCertificate(user)
+            Some(_) if let Some(key) = &certificate.administrator_key => {
+                Credential::AdministratorCertificate(Arc::clone(key))
             }
             Some(user) if self.is_native() => Credential::ClusterCertificate(user),
             Some(user) if certificate_users => Credential::ExternalCertificate(user),
@@ -166,6 +166,13 @@ impl ClientIdentity {
             Self::Certificate(certificate) => certificate.cluster_client.as_ref()?.administrator(),
             Self::Anonymous | Self::Gateway(_) => None,
         }
+    }
+
+    /// Returns `true` for a local client, and for an administrator certificate that has all rights now.
+    pub(crate) fn is_administrator(&self, handle: &MemberHandle) -> bool {
+        let caller = || handle.auth().identify(&self.credential(false, false));
+        self.administrator().is_some()
+            && caller().is_ok_and(|caller| caller.administrator.is_some())
     }
 
     /// Returns an error if the certificate is no longer accepted.

@@ -9,6 +9,7 @@ use kvorum_member::{AuthInfo, CallerIdentity, Credential, MemberHandle};
 use kvorum_telemetry::clients::instances::{ClientConnection, UnidentifiedReason};
 
 use crate::access::client_identity::ClientIdentity;
+use crate::error::{Code, Status};
 use crate::options::ServerOptions;
 
 /// Metadata keys of a token, in etcd's order.
@@ -77,18 +78,30 @@ impl Credentials {
         Ok(self.identify(handle).await?.auth_info)
     }
 
-    /// Waits until the user has been revoked.
-    pub(crate) async fn wait_revoked(&self, handle: &MemberHandle) -> Error {
+    /// Waits until the user has been revoked, or the key has lost the rights of its own with which the call has begun.
+    pub(crate) async fn wait_revoked(&self, handle: &MemberHandle) -> Status {
         if self.token.is_none() && self.connection == Credential::None {
             return pending().await;
         }
 
+        let has_own_rights = || {
+            let caller = handle.auth().identify(&self.connection);
+            caller.is_ok_and(|caller| caller.auth_info.is_internal())
+        };
         let mut changes = handle.watch_ca_state();
+        let had_own_rights = has_own_rights();
+
         // An error means that the member has stopped.
         while changes.changed().await.is_ok() {
             // Other errors, such as an expired token, do not end a call.
             if let Err(error @ Error::Ca(_)) = self.verify(handle).await {
-                return error;
+                return error.into();
+            }
+            // etcd's clients resume a watch after this code, and the user's roles then apply to it.
+            if had_own_rights && !has_own_rights() {
+                let text =
+                    "kvorum: this certificate now has the rights of its user; repeat the call";
+                return Status::new(Code::Unavailable, text);
             }
         }
 

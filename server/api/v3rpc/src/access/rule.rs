@@ -97,7 +97,7 @@ pub(crate) fn not_administrator(
     ) {
         (_, false, false) => "this cluster has neither its own CA nor authentication".to_owned(),
         (Some(user), ..) => {
-            format!("user {user:?} has neither the root role nor an administrator certificate")
+            format!("user {user:?} does not have the root role")
         }
         (None, false, true) => "no user was specified".to_owned(),
         (None, true, _) => "no administrator certificate was presented".to_owned(),

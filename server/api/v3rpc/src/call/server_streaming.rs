@@ -348,7 +348,7 @@ pub(crate) async fn wait_revoked(
 ) -> Status {
     tokio::select! {
         status = identity.wait_revoked() => status,
-        error = credentials.wait_revoked(&cx.handle) => error.into(),
+        status = credentials.wait_revoked(&cx.handle) => status,
     }
 }
 

@@ -19,7 +19,7 @@ const FORBIDDEN_TEXT: &str = "kvorum: only administrators may access this endpoi
 pub(super) fn vars(handle: &MemberHandle, info: &ConnectionInfo) -> Response<Bytes> {
     let is_local = info.scope == ListenerScope::Metrics && info.is_loopback;
     let is_restricted = handle.auth().is_enabled() || handle.ca_state().is_initialized();
-    if is_restricted && !is_local && info.identity.administrator().is_none() {
+    if is_restricted && !is_local && !info.identity.is_administrator(handle) {
         return go_error(StatusCode::FORBIDDEN, FORBIDDEN_TEXT);
     }
 

@@ -203,9 +203,10 @@ async fn serve_socket(
             drop(memory);
 
             let chain = stream.get_ref().1.peer_certificates();
-            let identified = cx.cert_connections.identify(chain, remote.ip());
+            let identifying = async { Ok(cx.cert_connections.identify(chain, remote.ip()).await) };
+            let identified = setup_step(deadline, &mut stop, identifying).await?;
             client.identity = identified.map_err(|reason| {
-                record(chain, reason_of_certificate(&*reason));
+                record(chain, reason_of_certificate(&reason));
                 reject(cx, config, remote, &reason.to_string())
             })?;
 
@@ -270,7 +271,8 @@ async fn serve_api(
     (socket, read_ahead): (impl AsyncRead + AsyncWrite + Unpin + Send + 'static, Bytes),
     mut stop: ShutdownSignal,
 ) -> io::Result<()> {
-    let is_free = info.scope == ListenerScope::Metrics || info.identity.administrator().is_some();
+    let is_free =
+        info.scope == ListenerScope::Metrics || info.identity.is_administrator(&api.handle);
     let memory = if is_free {
         Ok(None)
     } else {

@@ -49,6 +49,7 @@ pub(super) fn reason_of_certificate(error: &(dyn Error + 'static)) -> Unidentifi
             CertificateError::Revoked(_)
             | CertificateError::UserRevoked(_)
             | CertificateError::IssuerRemoved(_)
+            | CertificateError::Withheld
             | CertificateError::AccessEnded,
         ) => UnidentifiedReason::RevokedCertificate,
         _ => UnidentifiedReason::InvalidCertificate,

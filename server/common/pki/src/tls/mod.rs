@@ -2,9 +2,8 @@
 //! Start at [`client_server_config`] for clients and at [`peer_tls_configs`] for members.
 //!
 //! A configuration is always replaced as a whole: the new one has a new session store and new ticket keys, so that
-//! sessions from before cannot be resumed. After a handshake, [`crate::TrustStore::verify_chain`] returns the identity
-//! of the peer. Listeners call it again when the trust store changes, to decide if the connection may stay open,
-//! because a resumed session was verified only when it was created.
+//! sessions from before cannot be resumed. A resumed session was verified only when it was created, so a listener identifies
+//! its peer after each handshake, and again for as long as the connection is open.
 
 mod bootstrap_secret;
 mod ended_chain;
@@ -30,6 +29,7 @@ pub use pinned::renewal_client_config;
 pub use policy::{TlsPolicy, TlsVersion};
 pub use self_signed::self_signed;
 pub use server_config::{client_server_config, console_server_config, static_resolver};
+pub use verifier::ClientCheck;
 
 use crate::{CertificateError, certificate_error};
 

@@ -10,7 +10,7 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, ConfigBuilder, WantsVerifier};
 
 use super::policy::{TlsPolicy, TlsVersion};
-use super::verifier::ChainVerifier;
+use super::verifier::{ChainVerifier, ClientCheck};
 use super::{FORMATION_PROTOCOL, JOIN_PROTOCOL, PEER_PROTOCOL};
 use crate::crypto_provider::provider;
 use crate::{CertificatePurpose, KeyPairChain, TrustStore};
@@ -86,17 +86,18 @@ pub fn peer_tls_configs(
 }
 
 /// Returns the configuration of the join protocol. The server's chain includes the first root, and has the later ones
-/// cross-signed, so that a joining host finds the one that its token pins. A client that renews its certificate presents it, even if it has expired.
+/// cross-signed, so that a joining host finds the one that its token pins. A client that renews its certificate presents it to `check`.
 pub fn join_server_config(
     own: &KeyPairChain,
-    trust_store: Arc<TrustStore>,
+    trust_store: &TrustStore,
+    check: ClientCheck,
 ) -> Result<ServerConfig, rustls::Error> {
     let roots = match trust_store.former_roots.first() {
         Some(first_root) => vec![first_root.clone()],
         None => trust_store.all_roots(),
     };
     let chain = [&own.chain.certificates[..], &roots].concat();
-    let mut verifier = ChainVerifier::of(trust_store, CertificatePurpose::Client);
+    let mut verifier = ChainVerifier::of_clients(check);
     verifier.is_mandatory = false;
 
     let mut server = tls13_server()?

@@ -8,7 +8,7 @@ use rustls::sign::SingleCertAndKey;
 use rustls::{ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier};
 
 use super::policy::TlsPolicy;
-use super::verifier::ChainVerifier;
+use super::verifier::{ChainVerifier, ClientCheck};
 use crate::{KeyPairChain, PkiError, TrustStore};
 
 /// Returns the configuration of the client listener. Clients must present a certificate if `client_cert_auth` is set, and
@@ -16,11 +16,11 @@ use crate::{KeyPairChain, PkiError, TrustStore};
 pub fn client_server_config(
     policy: &TlsPolicy,
     key_pair_chain: &KeyPairChain,
-    trust_store: Arc<TrustStore>,
+    check: ClientCheck,
     client_cert_auth: bool,
     protocols: &[&[u8]],
 ) -> Result<ServerConfig, PkiError> {
-    let mut verifier = ChainVerifier::of_clients(trust_store);
+    let mut verifier = ChainVerifier::of_clients(check);
     verifier.is_mandatory = client_cert_auth;
     let builder = versions(policy)?.with_client_cert_verifier(Arc::new(verifier));
     Ok(finish(
@@ -30,16 +30,16 @@ pub fn client_server_config(
     )?)
 }
 
-/// Returns the configuration of the console listener. With a trust store, client certificates are optional, for
-/// administrators; without one, none are requested. The names of the cluster's CAs are sent, so that a browser asks its
+/// Returns the configuration of the console listener. With `clients`, client certificates are optional, for
+/// administrators; otherwise, none are requested. The names of the cluster's CAs are sent, so that a browser asks its
 /// user only if there is a matching certificate.
 pub fn console_server_config(
     policy: &TlsPolicy,
     certificates: Arc<dyn ResolvesServerCert>,
-    trust_store: Option<Arc<TrustStore>>,
+    clients: Option<(&TrustStore, ClientCheck)>,
     protocols: &[&[u8]],
 ) -> Result<ServerConfig, PkiError> {
-    let Some(trust_store) = trust_store else {
+    let Some((trust_store, check)) = clients else {
         let builder = versions(policy)?.with_no_client_auth();
         return Ok(finish(builder, certificates, protocols)?);
     };
@@ -53,7 +53,7 @@ pub fn console_server_config(
 
     // Unparsable certificates are skipped here; the verification reports them.
     hints.add_parsable_certificates(cas.cloned());
-    let mut verifier = ChainVerifier::of_clients(trust_store);
+    let mut verifier = ChainVerifier::of_clients(check);
     verifier.is_mandatory = false;
     verifier.hints = hints.subjects();
     let builder = versions(policy)?.with_client_cert_verifier(Arc::new(verifier));

@@ -20,6 +20,17 @@ fn issue(cluster: &Cluster, subject: &CertificateSubject) -> KeyPairChain {
     cluster.issue(subject, Validity::from_now(Timestamp::now(), DAY))
 }
 
+/// Returns a check that accepts whatever this trust store does.
+fn signed_by(trust_store: TrustStore) -> ClientCheck {
+    Arc::new(move |chain, now| {
+        let identity = trust_store.verify_chain(chain, CertificatePurpose::Client)?;
+        if now > identity.not_after {
+            return Err(CertificateError::expired(now, identity.not_after));
+        }
+        Ok(())
+    })
+}
+
 /// Returns the configuration of a client like etcdctl, which trusts the roots and verifies the server name.
 fn client_config(cluster: &Cluster, client_cert: Option<&KeyPairChain>) -> ClientConfig {
     let mut roots = RootCertStore::empty();
@@ -111,7 +122,7 @@ async fn client_cert_auth_is_enforced() {
             client_server_config(
                 &crate::tls::TlsPolicy::default(),
                 &member_cert,
-                trust_store.clone(),
+                signed_by(cluster.trust_store()),
                 client_cert_auth,
                 &[b"h2", b"http/1.1"],
             )
@@ -156,7 +167,7 @@ async fn supports_tls12_and_tls13() {
     let listener = client_server_config(
         &crate::tls::TlsPolicy::default(),
         &member_cert,
-        Arc::new(cluster.trust_store()),
+        signed_by(cluster.trust_store()),
         true,
         &[b"h2"],
     );
@@ -192,7 +203,7 @@ async fn rejected_clients_cause_messages_on_both_sides() {
         let listener = client_server_config(
             &crate::tls::TlsPolicy::default(),
             &member_cert,
-            Arc::new(trust_store),
+            signed_by(trust_store),
             true,
             &[b"h2"],
         );
@@ -216,14 +227,6 @@ async fn rejected_clients_cause_messages_on_both_sides() {
     assert!(
         server.contains("was revoked") && client.contains("was revoked"),
         "{server} / {client}"
-    );
-
-    let mut trust_store = ours.trust_store();
-    trust_store.revoked_users.insert("alice".to_owned());
-    let (server, _) = rejected(trust_store, &alice).await;
-    assert!(
-        server.contains("all certificates of user \"alice\" were revoked"),
-        "{server}"
     );
 
     let (server, _) = rejected(ours.trust_store(), &issue(&theirs, &user("alice"))).await;
@@ -258,7 +261,7 @@ async fn reload_invalidates_sessions() {
         client_server_config(
             &crate::tls::TlsPolicy::default(),
             &own,
-            Arc::new(trust_store),
+            signed_by(trust_store),
             true,
             &[b"h2"],
         )
@@ -412,7 +415,8 @@ async fn joining_host_accepts_only_pinned_cluster() {
             Arc::new(
                 join_server_config(
                     &issue(cluster, subject),
-                    Arc::new(TrustStore::new(cluster.domain, roots.to_vec())),
+                    &TrustStore::new(cluster.domain, roots.to_vec()),
+                    signed_by(cluster.trust_store()),
                 )
                 .expect("a config"),
             )

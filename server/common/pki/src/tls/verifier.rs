@@ -21,6 +21,10 @@ use crate::{CertificateError, CertificatePurpose, TrustStore};
 
 type Check = dyn Fn(&[CertificateDer<'_>], Timestamp) -> Result<(), Error> + Send + Sync;
 
+/// Decides whether a client's chain may complete a handshake at a time.
+pub type ClientCheck =
+    Arc<dyn Fn(&[CertificateDer<'_>], Timestamp) -> Result<(), CertificateError> + Send + Sync>;
+
 /// Certificate verifier that delegates to a function of the chain and the current time.
 pub(super) struct ChainVerifier {
     check: Box<Check>,
@@ -52,17 +56,17 @@ impl ChainVerifier {
         })
     }
 
-    /// Returns a verifier of client certificates that rejects expired ones.
-    pub(super) fn of_clients(trust_store: Arc<TrustStore>) -> Self {
+    /// Returns a verifier that leaves the decision on a client to `check`.
+    pub(super) fn of_clients(check: ClientCheck) -> Self {
         Self::new(move |chain, now| {
-            let verified = trust_store.verify_client(chain, now);
+            let verified = check(chain, now);
             if verified
                 .as_ref()
                 .is_err_and(CertificateError::is_ended_access)
             {
                 super::ended_chain::report(chain);
             }
-            verified.map(drop).map_err(CertificateError::into_tls)
+            verified.map_err(CertificateError::into_tls)
         })
     }
 

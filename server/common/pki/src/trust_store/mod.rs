@@ -1,6 +1,7 @@
 //! Trusted roots, revocations, and the verification of certificate chains.
 //!
-//! A client whose key is on record or declared is judged by that alone. All other certificates need a chain to a trusted root.
+//! A chain shows who has signed a certificate. Whether a client gets in depends on the cluster's list of keys, which this crate
+//! does not have.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,14 +9,13 @@ use std::time::Duration;
 use kvorum_types::Timestamp;
 use rustls_pki_types::{CertificateDer, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
-use x509_parser::prelude::{X509Certificate, X509Version};
+use x509_parser::prelude::X509Certificate;
 
-use crate::chain::sha256;
 use crate::crypto_provider::provider;
 use crate::der::parsed;
 use crate::{
-    CertificateChain, CertificateError, CertificateIdentity, IdentityKind, PublicKeyDigest, Serial,
-    TrustDomain, Validity,
+    CertificateChain, CertificateError, CertificateIdentity, IdentityKind, Serial, TrustDomain,
+    Validity,
 };
 
 /// Maximum length of a chain. Those of the cluster CA have a leaf, an issuing CA and up to eight cross-signed roots; the
@@ -47,18 +47,10 @@ pub struct TrustStore {
     /// Certificates with the names and keys of the cluster's earlier roots, oldest first. They verify nothing, but join
     /// tokens and browsers refer to them.
     pub former_roots: Vec<CertificateDer<'static>>,
-    /// Keys of applications and administrators, by the SHA-256 of the public key.
-    pub client_keys: BTreeMap<Vec<u8>, KeyRecord>,
-    /// Keys of the declared users that have access, by the SHA-256 of the public key.
-    pub declared_keys: BTreeMap<Vec<u8>, KeyRecord>,
     /// Known issuing CAs, for peers that omit them from their chain.
     pub intermediates: Vec<CertificateDer<'static>>,
     /// Serial numbers of revoked certificates.
     pub revoked_serials: BTreeSet<Serial>,
-    /// Revoked certificates that cannot be restored: issued by a member for itself before it was removed.
-    pub permanently_revoked_serials: BTreeSet<Serial>,
-    /// Users whose certificates are all revoked.
-    pub revoked_users: BTreeSet<String>,
     /// Members whose last reported certificate is revoked. Certificates that they issue for themselves later are also
     /// rejected.
     pub revoked_members: BTreeSet<u64>,
@@ -86,19 +78,6 @@ impl RetiredRoots {
     }
 }
 
-/// What the cluster has granted to the holder of a client's key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyRecord {
-    /// Type and name of the holder.
-    pub kind: IdentityKind,
-    /// Serial number by which the key is revoked.
-    pub series: Serial,
-    /// Last second in which the key is accepted.
-    pub end: Timestamp,
-    /// False if no certificate of the key is meant to be accepted after that time.
-    pub is_renewed: bool,
-}
-
 impl TrustStore {
     /// Creates a trust store without revocations.
     #[must_use]
@@ -108,12 +87,8 @@ impl TrustStore {
             roots,
             retired: RetiredRoots::default(),
             former_roots: Vec::new(),
-            client_keys: BTreeMap::new(),
-            declared_keys: BTreeMap::new(),
             intermediates: Vec::new(),
             revoked_serials: BTreeSet::new(),
-            permanently_revoked_serials: BTreeSet::new(),
-            revoked_users: BTreeSet::new(),
             revoked_members: BTreeSet::new(),
             first_safe_root: 0,
         }
@@ -145,42 +120,6 @@ impl TrustStore {
         [&self.retired.roots[..], &self.roots].concat()
     }
 
-    /// Verifies the chain of a client as [`TrustStore::verify_chain`] does, and that its access has not ended.
-    pub fn verify_client(
-        &self,
-        chain: &[CertificateDer<'_>],
-        now: Timestamp,
-    ) -> Result<CertificateIdentity, CertificateError> {
-        let identity = self.verify_chain(chain, CertificatePurpose::Client)?;
-        if now.whole_second() > identity.not_after {
-            Err(CertificateError::Expired {
-                time: unix_time(now),
-                not_after: unix_time(identity.not_after),
-            })
-        } else {
-            Ok(identity)
-        }
-    }
-
-    /// Returns the holder of a client's chain that is revoked or expired, and `true` if it is expired. Returns `None` if the
-    /// chain is accepted, or is not of this cluster. The client has not proven that it has the key.
-    #[must_use]
-    pub fn ended_client(
-        &self,
-        chain: &[CertificateDer<'_>],
-        now: Timestamp,
-    ) -> Option<(CertificateIdentity, bool)> {
-        let error = self.verify_client(chain, now).err();
-        let error = error.filter(CertificateError::is_ended_access)?;
-
-        let leaf = parsed(chain.first()?).ok()?;
-        let mut identity = CertificateIdentity::read(&leaf, self.domain).ok()?;
-        if let Some(record) = self.client_keys.get(&identity.key_sha256[..]) {
-            identity.serial = record.series.clone();
-        }
-        Some((identity, matches!(error, CertificateError::Expired { .. })))
-    }
-
     /// Verifies signatures, revocations and purpose of a chain, leaf first, and returns the identity of its holder. An
     /// error contains the recommended action.
     ///
@@ -195,31 +134,7 @@ impl TrustStore {
         check_size(chain)?;
         let leaf =
             parsed(first).map_err(|error| CertificateError::Unreadable(error.to_string()))?;
-        let key_sha256 = sha256(leaf.public_key().raw);
-        let is_client = purpose == CertificatePurpose::Client;
-        if let Some(record) = self
-            .declared_keys
-            .get(&key_sha256[..])
-            .filter(|_| is_client)
-        {
-            // For version 1, the handshake is verified with the key that was read here.
-            if leaf.version() != X509Version::V1 {
-                check_key_is_unambiguous(first, &leaf)?;
-            }
-            return Ok(CertificateIdentity {
-                kind: record.kind.clone(),
-                serial: record.series.clone(),
-                not_after: record.end,
-                key_sha256,
-                is_declared: true,
-            });
-        }
-
         let identity = CertificateIdentity::read(&leaf, self.domain);
-        let is_self_issued = leaf.issuer().as_raw() == leaf.subject().as_raw();
-        if is_client && is_self_issued && matches!(identity, Err(CertificateError::NoIdentity(_))) {
-            return Err(CertificateError::NotDeclared(PublicKeyDigest(key_sha256)));
-        }
 
         // Defer `NoIdentity`: the certificate may be from a foreign CA, which is the more useful error.
         if let Err(CertificateError::Unreadable(_) | CertificateError::WrongTrustDomain { .. }) =
@@ -231,14 +146,6 @@ impl TrustStore {
         // webpki needs a time. The chain was valid when its leaf was signed.
         let signed_at = Validity::of(&leaf).not_before;
         let verify = |roots| self.verify_path(roots, first, rest, purpose, signed_at);
-        let claimed = identity.as_ref().ok();
-        let client = claimed.filter(|claimed| is_client && claimed.user().is_some());
-        let record = client.and_then(|client| self.client_keys.get(&client.key_sha256[..]));
-        if let Some((claimed, record)) = client.zip(record) {
-            check_key_is_unambiguous(first, &leaf)?;
-            return self.verify_by_record(claimed, record, || verify(&self.roots).is_ok());
-        }
-
         let is_retired = match verify(&self.roots) {
             Ok(()) => false,
             Err(_) if verify(&self.retired.roots).is_ok() => true,
@@ -254,50 +161,8 @@ impl TrustStore {
         check_purpose(&identity, &leaf, purpose).map(|()| identity)
     }
 
-    /// Returns the identity of a client whose key is on record.
-    ///
-    /// The handshake proves possession of the key, and the signature on the certificate would add nothing: its root may
-    /// be gone, or in the hands of a thief. So what the certificate claims can only get it rejected. The exception is a
-    /// renewal that the record lacks, as after a restore, which counts if `has_trusted_signature` confirms it.
-    fn verify_by_record(
-        &self,
-        claimed: &CertificateIdentity,
-        record: &KeyRecord,
-        has_trusted_signature: impl FnOnce() -> bool,
-    ) -> Result<CertificateIdentity, CertificateError> {
-        if claimed.kind != record.kind {
-            return Err(CertificateError::WrongHolder);
-        }
-
-        let mut identity = CertificateIdentity {
-            kind: record.kind.clone(),
-            serial: record.series.clone(),
-            not_after: record.end,
-            key_sha256: claimed.key_sha256,
-            is_declared: false,
-        };
-        self.check_not_revoked(&identity)?;
-        self.check_not_revoked(claimed)?;
-
-        if record.is_renewed && claimed.not_after > record.end && has_trusted_signature() {
-            identity.not_after = claimed.not_after;
-        }
-        Ok(identity)
-    }
-
     fn check_not_revoked(&self, identity: &CertificateIdentity) -> Result<(), CertificateError> {
         let serial = &identity.serial;
-        if self.permanently_revoked_serials.contains(serial) {
-            return Err(CertificateError::IssuerRemoved(serial.clone()));
-        }
-
-        if let Some(user) = identity
-            .user()
-            .filter(|user| self.revoked_users.contains(*user))
-        {
-            return Err(CertificateError::UserRevoked(user.to_owned()));
-        }
-
         let is_revoked_member = identity
             .member_id()
             .is_some_and(|id| self.revoked_members.contains(&id));
@@ -352,21 +217,6 @@ impl TrustStore {
             Some(&is_revoked),
         );
         path.map(drop).map_err(convert)
-    }
-}
-
-/// Checks that both parsers find the same public key. webpki verifies the handshake and x509-parser selects the record,
-/// and anyone can craft the certificate: if they disagreed, one key would pass for another.
-fn check_key_is_unambiguous(
-    der: &CertificateDer<'_>,
-    leaf: &X509Certificate<'_>,
-) -> Result<(), CertificateError> {
-    let verified = EndEntityCert::try_from(der)
-        .map_err(|error| CertificateError::Unreadable(error.to_string()))?;
-    if *verified.subject_public_key_info() == *leaf.public_key().raw {
-        Ok(())
-    } else {
-        Err(CertificateError::Unreadable("ambiguous public key".into()))
     }
 }
 

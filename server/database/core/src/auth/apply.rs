@@ -121,6 +121,26 @@ impl AuthStore {
         }
     }
 
+    /// Grants the root role unless the user has it. A missing user is created without a password.
+    pub(crate) fn grant_root_role(
+        this: &mut std::sync::Arc<Self>,
+        name: &str,
+        writes: &mut Vec<crate::backend::MetadataWrite>,
+    ) {
+        if this.is_root(name) {
+            return;
+        }
+
+        let mut user = this.user(name).cloned().unwrap_or_else(|| User {
+            name: name.to_owned().into(),
+            options: Some(UserAddOptions { no_password: true }),
+            ..User::default()
+        });
+        user.roles.push(ROOT_ROLE.to_owned());
+        user.roles.sort();
+        std::sync::Arc::make_mut(this).apply_mutations(vec![AuthMutation::PutUser(user)], writes);
+    }
+
     /// Deletes users, takes all permissions from roles, and invalidates all tokens. `root` loses only its password, and
     /// roles stay granted, so that the other users do not change.
     pub(crate) fn withdraw(

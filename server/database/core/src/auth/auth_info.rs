@@ -37,8 +37,8 @@ impl AuthInfo {
         Self(AuthInfoKind::Internal)
     }
 
-    /// Holder of an administrator certificate. Has the rights of the [cluster itself](Self::internal), and is no user,
-    /// but its changes are recorded under this name.
+    /// Client of the admin socket, or holder of a key with rights of its own. Has the rights of the
+    /// [cluster itself](Self::internal), and is no user, but its changes are recorded under this name.
     #[must_use]
     pub const fn administrator(name: Arc<str>) -> Self {
         Self(AuthInfoKind::Administrator(name))

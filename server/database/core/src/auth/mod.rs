@@ -8,6 +8,7 @@ mod access_decision;
 mod apply;
 mod auth_info;
 mod authorize;
+mod disabled_password;
 pub mod required_permissions;
 mod reserved_roles;
 mod store;
@@ -19,7 +20,10 @@ mod tests;
 pub use access_decision::{AccessDecision, KeyAccess, RolePermission};
 pub use apply::{AuthApplyResult, AuthEvent};
 pub use auth_info::AuthInfo;
+pub use disabled_password::{
+    DISABLED_PASSWORD, is_usable_password, withheld_password, withhold_password,
+};
 pub use required_permissions::RequiredPermission;
 pub use reserved_roles::{DECLARED_ROLE_PREFIX, OBSERVER_ROLE, declared_role};
-pub use store::{AuthStore, DISABLED_PASSWORD, ROOT_ROLE, ROOT_USER};
+pub use store::{AuthStore, ROOT_ROLE, ROOT_USER};
 pub use writers::Writer;

@@ -34,9 +34,6 @@ struct UserEntry {
     permissions: UserPermissions,
 }
 
-/// A hash that no password matches. Unlike a user without a password, its user can get a login link.
-pub const DISABLED_PASSWORD: Bytes = Bytes::from_static(b"!");
-
 /// Effective permissions of a user.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct UserPermissions {

@@ -19,6 +19,7 @@ use super::key_hosts::HOSTS_MAX;
 use super::persistence::CaTableKey;
 use super::removed_members::self_issuer;
 use super::{CaError, CaState};
+use crate::backend::MetadataWrite;
 
 const DAY_S: i64 = 24 * 3600;
 /// How long an application keeps its access unless an administrator chooses a date, in seconds.
@@ -136,6 +137,14 @@ impl CaState {
             || now_unix_s >= key.not_after_unix_s.saturating_sub(lifetime_s / 3)
             || key.issued_unix_s > now_unix_s.saturating_add(SKEW_S)
             || self.issuer().is_some_and(|issuer| issuer.root != key.root)
+    }
+
+    /// Limits an administrator's key to the rights of its user, and returns the row to store. Needs feature level 5.
+    pub(crate) fn tie_to_role(&mut self, mut key: ClientKey) -> MetadataWrite {
+        key.uses_role = true;
+        let write = CaTableKey::ClientKey(&key.sha256).put(&key);
+        self.client_keys.insert(key.sha256.clone(), key);
+        write
     }
 
     /// Records a new certificate in the record of its key.
@@ -260,6 +269,7 @@ impl CaState {
             user: grant.user.clone(),
             issued_by: grant.issued_by.clone(),
             renewal: grant.renewal,
+            uses_role: grant.uses_role,
             hosts,
             address: request.address.clone(),
             is_exposed: renewed.is_some_and(|renewed| renewed.is_exposed),

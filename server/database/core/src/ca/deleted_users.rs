@@ -8,7 +8,8 @@ use kvorum_proto::kvorumpb::{ClientKey, Revocation, ca_op::Op, revocation::Subje
 
 use super::ended_access::revocation;
 use super::removed_members::self_issuer;
-use super::{CaError, CaState};
+use super::revocation_cause::{WITHHELD_BY, is_by_administrator};
+use super::{CaError, CaState, RevocationCause};
 
 impl CaState {
     /// Returns the changes that permanently end the access of all keys and tokens that `user` has now, and leave the name free.
@@ -35,15 +36,14 @@ impl CaState {
     /// Returns `true` if the user of this key was deleted after the key was issued.
     #[must_use]
     pub fn is_key_of_deleted_user(&self, key: &ClientKey) -> bool {
-        let revocation = self.revoked_serials.get(&key.series);
-        self_issuer(key).is_none() && revocation.is_some_and(|revocation| revocation.is_by_removal)
+        self.revocation_cause(key) == Some(RevocationCause::UserDeleted)
     }
 
     /// Returns `true` if the deletion of its user has revoked this key, and no administrator has.
     #[must_use]
     pub fn is_ended_only_by_deletion(&self, key: &ClientKey) -> bool {
         self.is_key_of_deleted_user(key)
-            && self.revoked_serials[&key.series].revoked_by.is_empty()
+            && !is_by_administrator(&self.revoked_serials[&key.series])
             && !self.is_user_revoked(&key.user)
     }
 
@@ -54,6 +54,13 @@ impl CaState {
     }
 
     pub(super) fn serial_revocation(&self, serial: &[u8], by: &str) -> Revocation {
+        // An administrator of that name must not pass for a way back.
+        let by = if by == WITHHELD_BY {
+            "user restore"
+        } else {
+            by
+        };
+
         Revocation {
             is_by_removal: self.is_serial_of_deleted_user(serial),
             ..revocation(Subject::Serial(serial.to_vec().into()), by)
@@ -85,19 +92,16 @@ impl CaState {
     }
 
     /// Accepts the keys again that only the deletion of their user has ended, for a restore that brings back the users
-    /// for which `is_restored` holds. Returns those keys.
-    pub fn reinstate_deleted_keys(&mut self, is_restored: impl Fn(&str) -> bool) -> Vec<ClientKey> {
+    /// for which `is_restored` holds.
+    pub fn reinstate_deleted_keys(&mut self, is_restored: impl Fn(&str) -> bool) {
         let keys = self.client_keys.values();
-        let reinstated: Vec<ClientKey> = keys
-            .filter(|key| self.is_ended_only_by_deletion(key) && is_restored(&key.user))
-            .cloned()
-            .collect();
+        let reinstated =
+            keys.filter(|key| self.is_ended_only_by_deletion(key) && is_restored(&key.user));
 
-        for key in &reinstated {
-            if let Some(revocation) = self.revoked_serials.remove(&key.series) {
+        for series in Vec::from_iter(reinstated.map(|key| key.series.clone())) {
+            if let Some(revocation) = self.revoked_serials.remove(&series) {
                 self.remember_lift(revocation);
             }
         }
-        reinstated
     }
 }

@@ -3,9 +3,10 @@
 //! The revocation of a user bars a name, and is lifted to use that name again. So it is never all that rejects a key: the
 //! proposer also revokes each of the user's series, which is a form that every release enforces.
 //!
-//! A key can lack a record, because it was issued after the snapshot from which the cluster was restored. Its certificate is
-//! accepted by its dates, and no one knows its serial number. A *revocation by date* ends that for the certificates that
-//! were issued before a time. It needs feature level 2, and is stored as a [`KeyCutoff`].
+//! A key can lack a record, because it was issued after the state to which the cluster went back, or by a copy of the CA. From
+//! feature level 5 on, it is rejected. Below that, its certificate is accepted by its dates, and no one knows its serial
+//! number. A *revocation by date* ends that for the certificates that were issued before a time. It needs feature level 2,
+//! and is stored as a [`KeyCutoff`].
 
 use std::collections::BTreeMap;
 
@@ -18,6 +19,7 @@ use kvorum_proto::kvorumpb::{
 use super::apply::ROWS_MAX;
 use super::join_tokens::NAME_BYTES;
 use super::persistence::CaTableKey;
+use super::revocation_cause::is_by_administrator;
 use super::{CaError, CaState};
 
 /// Name of the revocation by date for all users.
@@ -35,6 +37,8 @@ pub enum KeyRejection {
     /// Its user is revoked.
     UserRevoked,
     /// It has no record, and a revocation by date or a lockout has ended the access of such keys.
+    Ended,
+    /// It has no record. An administrator can add one.
     Unrecorded,
     /// It was declared for this user, and the files no longer give it access.
     Undeclared,
@@ -51,13 +55,13 @@ pub fn revocation(subject: Subject, by: &str) -> Revocation {
 }
 
 impl CaState {
-    /// Returns why a client's key is not accepted in this state, or `None` if it is. The listener has verified the key
-    /// before, but against an earlier CA state or without one.
+    /// Returns why a client's key is not accepted in this state, or `None` if it is. The key may have been presented in an
+    /// earlier state.
     #[must_use]
     pub fn key_rejection(&self, key: &PresentedKey) -> Option<KeyRejection> {
         let record = self.client_keys.get(&key.sha256);
         let serial = record.map_or(&key.serial, |record| &record.series);
-        let needs_record = key.first_safe_root < self.first_safe_root()
+        let has_ended = key.first_safe_root < self.first_safe_root()
             || self.is_revoked_by_date(&key.user, key.issued_unix_s);
 
         if self.is_issued_by_removed_member(serial) {
@@ -70,8 +74,12 @@ impl CaState {
             let declared = self.declared_user(&key.user);
             let has_access = declared.is_some_and(|declared| declared.sha256 == key.sha256);
             (!has_access).then_some(KeyRejection::Undeclared)
+        } else if record.is_some() {
+            None
+        } else if has_ended {
+            Some(KeyRejection::Ended)
         } else {
-            (needs_record && record.is_none()).then_some(KeyRejection::Unrecorded)
+            self.requires_records.then_some(KeyRejection::Unrecorded)
         }
     }
 
@@ -110,11 +118,11 @@ impl CaState {
 
     fn revoking_keys_of(&self, user: &str, by: &str) -> Vec<Op> {
         let mut changes = self.ending_keys_of(user, |key| {
-            let is_by_administrator = self
+            let is_named = self
                 .revoked_serials
                 .get(&key.series)
-                .is_some_and(|revocation| !revocation.revoked_by.is_empty());
-            let is_revoked = is_by_administrator || self.is_issued_by_removed_member(&key.series);
+                .is_some_and(is_by_administrator);
+            let is_revoked = is_named || self.is_issued_by_removed_member(&key.series);
             (!is_revoked).then(|| self.serial_revocation(&key.series, by))
         });
 

@@ -9,25 +9,34 @@ use super::{CaState, merge_timelines};
 use crate::types::MemberId;
 
 impl CaState {
-    /// Returns the changes that add the revocations of `other`, which is another state of this site. Each change has the time
-    /// of the original one.
+    /// Returns `other`, another state of this site, without the revocations that do not apply to this one.
     ///
-    /// A saved state lists the own keys of all members as revoked, because a restore replaces the members. Those of the
-    /// current `members` are left out.
+    /// Those are the ones that this state has lifted. A saved state also lists the own keys of all members as revoked, because
+    /// a restore replaces the members, which is not true of the `survivors`.
     #[must_use]
-    pub fn missed_revocations(&self, other: &Self, members: &BTreeSet<MemberId>) -> Vec<CaOp> {
-        let merged = merge_timelines(&[self.clone(), self.without_lifted(other)], 0).ca;
+    pub fn applicable_part_of(&self, other: &Self, survivors: &BTreeSet<MemberId>) -> Self {
+        let mut applicable = self.without_lifted(other);
+
         let keys = self.client_keys.values().chain(other.client_keys.values());
-        let member_serials: BTreeSet<_> = keys
-            .filter(|key| self_issuer(key).is_some_and(|id| members.contains(&id)))
+        let serials: BTreeSet<_> = keys
+            .filter(|key| self_issuer(key).is_some_and(|id| survivors.contains(&id)))
             .flat_map(|key| super::serials(key).chain([&key.series]))
             .collect();
+        applicable
+            .revoked_serials
+            .retain(|serial, revocation| !(revocation.is_by_removal && serials.contains(serial)));
+        applicable
+    }
+
+    /// Returns the changes that add the revocations of `other`, which is another state of this site. Each change has the time
+    /// of the original one.
+    #[must_use]
+    pub fn missed_revocations(&self, other: &Self, survivors: &BTreeSet<MemberId>) -> Vec<CaOp> {
+        let applicable = self.applicable_part_of(other, survivors);
+        let merged = merge_timelines(&[self.clone(), applicable], 0).ca;
 
         let is_missed = |revocation: &&Revocation| match &revocation.subject {
-            Some(Subject::Serial(serial)) => {
-                let is_by_restore = revocation.is_by_removal && member_serials.contains(serial);
-                !is_by_restore && self.revoked_serials.get(serial) != Some(revocation)
-            }
+            Some(Subject::Serial(serial)) => self.revoked_serials.get(serial) != Some(revocation),
             Some(Subject::User(user)) => self.revoked_users.get(user) != Some(revocation),
             None => false,
         };

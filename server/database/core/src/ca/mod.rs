@@ -22,8 +22,10 @@ mod lockout;
 mod missed_revocations;
 mod persistence;
 mod removed_members;
+mod revocation_cause;
 mod rotation;
 mod timelines;
+mod withheld_keys;
 
 #[cfg(test)]
 mod tests;
@@ -52,6 +54,7 @@ pub use key_hosts::{due_host_add, is_lost_with, may_be_stolen, was_on_host};
 pub use kvorum_proto::kvorumpb::RotationStage;
 pub use lockout::{LockoutStep, key_fingerprint};
 pub use removed_members::self_issuer;
+pub use revocation_cause::RevocationCause;
 pub use rotation::CROSS_SIGNED_MAX;
 pub use timelines::{MergedCa, merge_timelines};
 
@@ -59,6 +62,10 @@ pub use timelines::{MergedCa, merge_timelines};
 pub const ROOT_KEY_AAD: &[u8] = b"kvorum root key";
 /// Additional authenticated data of a sealed issuing key.
 pub const ISSUING_KEY_AAD: &[u8] = b"kvorum issuing key";
+
+/// Task record with the clients whose keys have the CA's signature but no record. While it exists, the cluster does not rise
+/// to feature level 5 by itself.
+pub const UNRECORDED_KEYS_RECORD: &str = "unrecorded-keys";
 
 /// Returns the name of a cluster with this trust domain, unless one is configured; `None` for an empty domain.
 ///
@@ -99,6 +106,8 @@ pub struct CaState {
     removed_members: BTreeSet<MemberId>,
     /// Revocations that follow from `removed_members`, by serial number.
     removal_revocations: BTreeMap<Bytes, Revocation>,
+    /// A signature alone admits no client. This follows from the feature level, and is not stored.
+    requires_records: bool,
     /// Rows that the change in progress writes and deletes; empty otherwise.
     writes: Vec<MetadataWrite>,
 }
@@ -138,6 +147,17 @@ impl CaState {
     #[must_use]
     pub fn issuer(&self) -> Option<&IssuingCaRecord> {
         self.metadata.issuer.as_ref()
+    }
+
+    /// Returns `true` if a client's key is accepted only while it is recorded or declared, as from feature level 5 on.
+    #[must_use]
+    pub const fn requires_records(&self) -> bool {
+        self.requires_records
+    }
+
+    /// Stops accepting the keys of clients for their signature alone.
+    pub const fn require_records(&mut self) {
+        self.requires_records = true;
     }
 
     /// Returns all revocations by serial number.

@@ -6,9 +6,10 @@
 
 use kvorum_proto::kvorumpb::{Revocation, revocation::Subject};
 
-use super::CaState;
 use super::client_keys::serials;
 use super::removed_members::self_issuer;
+use super::revocation_cause::is_by_administrator;
+use super::{CaState, RevocationCause};
 
 /// The CA to restore. Timelines are given by their index.
 #[derive(Clone, Debug)]
@@ -52,9 +53,8 @@ pub fn merge_timelines(timelines: &[CaState], chosen: usize) -> MergedCa {
 
         // Every restore removes all members, so the revocation of their own certificates adds nothing.
         for revocation in other.revoked_serials().chain(other.revoked_users.values()) {
-            let is_by_administrator =
-                !revocation.is_by_removal || !revocation.revoked_by.is_empty();
-            has_added_revocations |= ca.adopt_revocation(revocation.clone()) && is_by_administrator;
+            let is_news = !revocation.is_by_removal || is_by_administrator(revocation);
+            has_added_revocations |= ca.adopt_revocation(revocation.clone()) && is_news;
         }
         other
             .date_revocations
@@ -62,11 +62,16 @@ pub fn merge_timelines(timelines: &[CaState], chosen: usize) -> MergedCa {
             .for_each(|row| ca.adopt_date_revocation(row));
     }
 
-    // A key that one timeline has revoked can have been replaced in another. Without a record of the new key, its
+    // A key that one timeline has revoked can have been replaced in another. Unless `ca` has the new key in that series, its
     // certificates are told only by their serial numbers.
     for key in related.flat_map(|other| other.client_keys.values()) {
+        let own = ca.client_keys.get(&key.sha256);
+        let is_missed = |series: &Revocation| {
+            RevocationCause::of(series, Some(key)) != RevocationCause::Withheld
+                && own.is_none_or(|own| own.series != key.series)
+        };
         let series = ca.revoked_serials.get(&key.series).cloned();
-        let Some(series) = series.filter(|_| !ca.client_keys.contains_key(&key.sha256)) else {
+        let Some(series) = series.filter(is_missed) else {
             continue;
         };
 
@@ -115,7 +120,7 @@ impl CaState {
             && let Some(known) = self.revoked_serials.get_mut(serial)
         {
             known.is_by_removal |= revocation.is_by_removal;
-            if known.revoked_by.is_empty() {
+            if is_by_administrator(&revocation) && !is_by_administrator(known) {
                 known.revoked_by = revocation.revoked_by;
             }
         }

@@ -141,6 +141,12 @@ impl ConsoleStore {
         self.records.get(name)
     }
 
+    /// Returns the task records whose names start with `prefix`.
+    pub fn records_with_prefix(&self, prefix: &str) -> impl Iterator<Item = &TaskRecord> {
+        let records = self.records.values();
+        records.filter(move |record| record.name.starts_with(prefix))
+    }
+
     /// Returns the events with numbers below `before`, of all kinds, newest first.
     pub fn events(&self, before: u64) -> impl Iterator<Item = &AuditEvent> {
         let mut kinds = self

@@ -13,7 +13,7 @@ use crate::feature_level::{Unsupported, decode_batch};
 use crate::mutants::{self, Mutant};
 use crate::mvcc::MvccStore;
 use crate::raft_log::{Entry, EntryKind};
-use crate::state_machine::{ApplyContext, ApplyResult};
+use crate::state_machine::{ApplyContext, ApplyResult, changes_users};
 use crate::types::{Index, RequestId, Term};
 
 /// Maximum number of commands applied per lock of the store.
@@ -243,18 +243,21 @@ fn invalid_entry(entry: &Entry, reason: impl std::fmt::Display) -> ApplyError {
 }
 
 fn changes_member_view(command: &Command) -> bool {
-    matches!(
-        command.op,
-        Some(
-            Op::Alarm(_)
-                | Op::Publish(_)
-                | Op::ClusterVersion(_)
-                | Op::FeatureLevel(_)
-                | Op::MemberUpdate(_)
-                | Op::Ca(_)
-                | Op::Console(_)
+    // Keys, tokens and links depend on the users.
+    let changes_users = command.op.as_ref().is_some_and(changes_users);
+    changes_users
+        || matches!(
+            command.op,
+            Some(
+                Op::Alarm(_)
+                    | Op::Publish(_)
+                    | Op::ClusterVersion(_)
+                    | Op::FeatureLevel(_)
+                    | Op::MemberUpdate(_)
+                    | Op::Ca(_)
+                    | Op::Console(_)
+            )
         )
-    )
 }
 
 fn collect_events(applied: &mut ApplyResult, before: i64, term: u64, out: &mut ReplicaOutput) {

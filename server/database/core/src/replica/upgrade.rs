@@ -1,7 +1,8 @@
 //! Raises the feature level: immediately in a new cluster, otherwise after a waiting period or on request.
 //!
-//! The waiting period counts only the time in which all members are connected. The leader writes its progress to the
-//! log, so that it also ends in a cluster that is powered off every night. No wall clock is involved.
+//! The waiting period counts only the time in which all members are connected, and in which the next level would reject no
+//! known client. The leader writes its progress to the log, so that it also ends in a cluster that is powered off every
+//! night. No wall clock is involved.
 
 use kvorum_proto::kvorumpb::Command;
 
@@ -10,6 +11,7 @@ use super::leader::internal_command;
 use super::output::ReplicaOutput;
 use super::request::ReplicaResponse;
 use crate::auth::AuthInfo;
+use crate::ca::UNRECORDED_KEYS_RECORD;
 use crate::command_result::CommandResult;
 use crate::error::Error;
 use crate::feature_level::{FeatureLevel, FeatureLevelState, SupportedLevels, required_level};
@@ -79,11 +81,21 @@ impl Replica {
         }
     }
 
+    /// Returns `true` if the rise to `next` would reject a client whose key has no record.
+    fn would_reject_clients(&self, next: FeatureLevel) -> bool {
+        let level = self.state_machine.feature_level().level;
+        let unrecorded = self.state_machine.console().record(UNRECORDED_KEYS_RECORD);
+
+        level < FeatureLevel::V0_7
+            && next >= FeatureLevel::V0_7
+            && unrecorded.is_some_and(|record| !record.value.is_empty())
+    }
+
     /// Tracks the waiting period on the leader, and raises the level at its end.
     pub(super) fn tick_upgrade(&mut self, now_ms: u64) {
         let (common, is_complete) = self.common_level();
         let state = self.state_machine.feature_level();
-        let can_rise = is_complete && common > state.level;
+        let can_rise = is_complete && common > state.level && !self.would_reject_clients(common);
         let is_rolled_back = state.next.is_some_and(|(next, _)| common < next);
         if !can_rise && !is_rolled_back {
             self.upgrade_step_since_ms = None;

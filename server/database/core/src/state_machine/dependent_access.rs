@@ -1,26 +1,33 @@
 //! Access that rests on other access ends with it, in the same entry. This applies from feature level 5 on.
 //!
 //! - A login link and an unused token end when the credentials with which they were requested are no longer accepted, or the
-//!   password among them is replaced.
+//!   password among them is replaced. An administrator's token also ends when its user loses the root role.
+//! - An administrator's key has the rights of its user; see [`crate::administrators`].
 //! - A user stops owning a lease when it loses the permission to write one of the lease's keys. The lease then has etcd's rules,
 //!   under which that user can neither renew nor revoke it. A key that the owner never could write has no such effect.
 
 use std::sync::Arc;
 
 use kvorum_proto::kvorumpb::command::Op;
-use kvorum_proto::kvorumpb::{Command, Requester, ca_op, console_op};
+use kvorum_proto::kvorumpb::{Command, Requester, TokenRole, auth_op, ca_op, console_op};
 
-use super::StateMachine;
+use super::{ApplyContext, StateMachine};
+use crate::administrators;
 use crate::auth::AuthStore;
 use crate::backend::MetadataWrite;
 use crate::feature_level::FeatureLevel;
 use crate::mvcc::MvccStore;
 use crate::requester::check_requester;
 
+/// Returns `true` for a change of users or roles. A login is none.
+pub(crate) fn changes_users(op: &Op) -> bool {
+    matches!(op, Op::Auth(change) if !matches!(change.op, Some(auth_op::Op::TokenIssued(_))))
+}
+
 impl StateMachine {
     /// Returns the users before a command, if the command can grant or end access.
     pub(super) fn users_before(&self, op: &Op) -> Option<Arc<AuthStore>> {
-        let concerns_access = matches!(op, Op::Auth(_) | Op::Ca(_) | Op::Console(_));
+        let concerns_access = changes_users(op) || matches!(op, Op::Ca(_) | Op::Console(_));
         (concerns_access && self.feature_level.level >= FeatureLevel::V0_7)
             .then(|| Arc::clone(&self.auth))
     }
@@ -46,6 +53,37 @@ impl StateMachine {
         self.end_requested_access(store, before);
     }
 
+    /// Returns `true` if this command can add a key with rights of its own, or end the conflict that has preserved those.
+    pub(super) fn may_convert_administrators(&self, op: &Op) -> bool {
+        (changes_users(op) || matches!(op, Op::Ca(_) | Op::FeatureLevel(_)))
+            && self.feature_level.level >= FeatureLevel::V0_7
+    }
+
+    /// Ties the administrators' keys to the root role. Returns `true` if that has changed a user.
+    pub(super) fn convert_administrators(
+        &mut self,
+        store: &mut MvccStore,
+        context: ApplyContext,
+    ) -> bool {
+        let now_unix_s = context.unix_ms.unwrap_or_default() / 1000;
+        let due = administrators::due(&self.ca, &self.auth, now_unix_s);
+        if due.is_empty() {
+            return false;
+        }
+
+        let revision = self.auth.revision();
+        let mut writes = Vec::new();
+        let ca = Arc::make_mut(&mut self.ca);
+        for name in administrators::convert(due, ca, &mut self.auth, &mut writes) {
+            writes.extend(self.lessor.disown(&name));
+        }
+
+        writes
+            .into_iter()
+            .for_each(|write| store.add_metadata_write(write));
+        self.auth.revision() != revision
+    }
+
     /// Deletes the links and the unused tokens whose requester has lost its access. Below level 5, none has a requester.
     /// `before` has the users before the current entry.
     pub(super) fn end_requested_access(&mut self, store: &mut MvccStore, before: &AuthStore) {
@@ -60,12 +98,11 @@ impl StateMachine {
         let links = links.filter(|link| has_ended(link.requester.as_deref()));
         let links = Vec::from_iter(links.map(|link| link.digest.clone()));
 
-        let unused = self
-            .ca
-            .tokens
-            .values()
-            .filter(|token| token.key_sha256.is_empty());
-        let tokens = unused.filter(|token| has_ended(token.requester.as_deref()));
+        let is_demoted = |name: &str| before.is_root(name) && !self.auth.is_root(name);
+        let tokens = self.ca.tokens.values().filter(|token| {
+            (token.key_sha256.is_empty() && has_ended(token.requester.as_deref()))
+                || (token.role() == TokenRole::Admin && is_demoted(&token.name))
+        });
         let tokens = Vec::from_iter(tokens.map(|token| token.id.clone()));
 
         let mut writes = Vec::new();

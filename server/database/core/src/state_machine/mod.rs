@@ -33,6 +33,8 @@ use crate::proposal_dedup::ProposalSessions;
 use crate::requester::check_requester;
 use crate::types::{LeaseId, MemberId, RequestId};
 
+pub(crate) use dependent_access::changes_users;
+
 const META_CLUSTER_VERSION: &str = "cluster_version";
 /// Meta key that `TestCommand` writes.
 const META_TEST: &str = "test";
@@ -251,6 +253,9 @@ impl StateMachine {
                     if let Some(users) = users.filter(|_| result.is_ok()) {
                         self.update_dependent_access(store, command, &users);
                     }
+                    if result.is_ok() && self.may_convert_administrators(op) {
+                        effects.auth.tables_changed |= self.convert_administrators(store, context);
+                    }
 
                     // As in etcd, a put that exceeds the quota is applied, but the client receives an error. This keeps
                     // members with different quotas from diverging.
@@ -432,6 +437,7 @@ impl StateMachine {
         }
         if self.feature_level.level >= FeatureLevel::V0_7 {
             self.lessor.restrict_to_sharers();
+            Arc::make_mut(&mut self.ca).require_records();
         }
     }
 

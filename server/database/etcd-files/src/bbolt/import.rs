@@ -158,7 +158,7 @@ pub fn read_members(source: impl ReadAt, name: &str) -> Result<SnapshotTables, S
 
 /// Reads only the users, the roles, the state of authentication and kvorum's own rows. Does not verify the SHA-256.
 pub fn read_access(source: impl ReadAt, name: &str) -> Result<SnapshotTables, StorageError> {
-    read_buckets(source, name, &[AUTH, AUTH_ROLES, AUTH_USERS, CA])
+    read_buckets(source, name, &[AUTH, AUTH_ROLES, AUTH_USERS, CA, MEMBERS])
 }
 
 fn read_buckets(

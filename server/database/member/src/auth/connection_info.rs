@@ -20,8 +20,8 @@ pub struct AdminIdentity {
 pub enum Administrator {
     /// Root or the member's user, on a Unix socket, with the account and the host as its name.
     Local(Arc<str>),
-    /// User with an administrator certificate from the cluster CA. The user need not exist.
-    Certificate(String),
+    /// Key with all rights of its own, such as that of a member. Its user need not exist.
+    Certificate(Arc<PresentedKey>),
     /// Authenticated user with the role `root`.
     RootRole(String),
 }
@@ -41,7 +41,8 @@ impl Administrator {
     pub fn name(&self) -> &str {
         match self {
             Self::Local(name) => name,
-            Self::Certificate(user) | Self::RootRole(user) => user,
+            Self::Certificate(key) => &key.user,
+            Self::RootRole(user) => user,
         }
     }
 }

@@ -6,8 +6,10 @@
 use std::sync::Arc;
 
 use kvorum_core::Error;
+use kvorum_core::administrators::has_own_rights;
 use kvorum_core::auth::{AuthInfo, AuthStore};
 use kvorum_core::ca::{CaError, CaState};
+use kvorum_proto::kvorumpb::PresentedKey;
 
 use crate::auth::connection_info::Administrator;
 use crate::handle::AuthHandle;
@@ -17,7 +19,7 @@ use crate::handle::AuthHandle;
 /// otherwise fail the requests of all others.
 const ANY_REVISION: u64 = u64::MAX;
 
-/// Returns `true` if the caller was identified by a [`Credential::ClusterCertificate`].
+/// Returns `true` if the caller is a user who was identified by a certificate of the cluster CA.
 pub(crate) const fn is_cluster_certificate(caller: &AuthInfo) -> bool {
     caller.has_native_rules() && caller.auth_revision() == ANY_REVISION
 }
@@ -30,8 +32,8 @@ pub enum Credential {
     None,
     /// Root or the member's user, on a Unix socket, with the account and the host as its name.
     Socket(Arc<str>),
-    /// Administrator certificate of the cluster CA.
-    AdministratorCertificate(Arc<str>),
+    /// Administrator certificate of the cluster CA. The record of its key says whether its user's roles apply.
+    AdministratorCertificate(Arc<PresentedKey>),
     /// Client certificate of the cluster CA. Its user's roles always apply.
     ClusterCertificate(Arc<str>),
     /// Certificate of the cluster CA that does not stand for this request, which a proxy or a foreign page has sent.
@@ -53,9 +55,7 @@ impl From<&Administrator> for Credential {
     fn from(administrator: &Administrator) -> Self {
         match administrator {
             Administrator::Local(name) => Self::Socket(Arc::clone(name)),
-            Administrator::Certificate(user) => {
-                Self::AdministratorCertificate(user.as_str().into())
-            }
+            Administrator::Certificate(key) => Self::AdministratorCertificate(Arc::clone(key)),
             Administrator::RootRole(user) => Self::Login(user.as_str().into()),
         }
     }
@@ -85,8 +85,9 @@ impl AuthHandle<'_> {
     /// Returns `UserRevoked` if the credential's user is revoked, and `UserEmpty` for
     /// `Credential::BorrowedCertificate`.
     pub fn identify(self, credential: &Credential) -> Result<CallerIdentity, Error> {
-        let users = self.store();
-        identify(credential, &users, &self.handle.shared.replicated.ca())
+        // The users are published first, so they are no older than the key that relies on them.
+        let ca_state = self.handle.shared.replicated.ca();
+        identify(credential, &self.store(), &ca_state)
     }
 }
 
@@ -116,13 +117,16 @@ fn identify(
                 Administrator::Local(Arc::clone(name)),
             ));
         }
-        Credential::AdministratorCertificate(user) => {
-            check_not_revoked(user)?;
-            let auth_info = AuthInfo::administrator(Arc::clone(user));
-            return Ok(all_rights(
-                auth_info,
-                Administrator::Certificate(user.to_string()),
-            ));
+        Credential::AdministratorCertificate(key) => {
+            let record = ca_state.client_keys.get(&key.sha256);
+            if record.map_or(!ca_state.requires_records(), has_own_rights) {
+                check_not_revoked(&key.user)?;
+                return Ok(all_rights(
+                    AuthInfo::administrator(key.user.as_str().into()),
+                    Administrator::Certificate(Arc::clone(key)),
+                ));
+            }
+            AuthInfo::native_user(key.user.as_str(), ANY_REVISION)
         }
         // Not anonymous: while authentication is disabled, that would lift the restrictions of the certificate.
         Credential::BorrowedCertificate => return Err(Error::UserEmpty),

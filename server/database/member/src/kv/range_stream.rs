@@ -109,7 +109,10 @@ impl MemberHandle {
 
     /// Waits for a read index through elections, for up to the request timeout. Other reads fail early without a leader, so
     /// that their client tries another member, but etcd's client never retries a stream.
-    pub(crate) async fn read_barrier_across_elections(&self) -> Result<(), Error> {
+    ///
+    /// # Errors
+    /// Fails if there is no quorum within the request timeout.
+    pub async fn read_barrier_across_elections(&self) -> Result<(), Error> {
         let deadline = Instant::now() + self.shared.options.request_timeout();
         loop {
             match self.read_barrier().await {

@@ -10,8 +10,8 @@ use kvorum_core::membership::ClusterMembership;
 use kvorum_pki::age_keys::PublicKey;
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_pki::seal::ClusterKey;
-use kvorum_proto::kvorumpb::ClusterSetting;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
+use kvorum_proto::kvorumpb::{ClusterSetting, TaskRecord};
 use kvorum_settings::{BACKUP_KEY, CLUSTER_NAME};
 use tokio::time::timeout;
 
@@ -24,8 +24,15 @@ const SITE_RECORD_NAME: &str = "backup-site";
 pub const SITE_RECORD: Record<String> = Record::text(SITE_RECORD_NAME);
 /// Task record with the dismissed warnings about failing instances.
 pub const DISMISSALS_RECORD: &str = "dismissals";
-/// The task records that a restore keeps.
-pub const RESTORED_RECORDS: [&str; 2] = [SITE_RECORD_NAME, DISMISSALS_RECORD];
+/// Start of the names of the task records with the users that a way back has withheld.
+pub const WITHHELD_USER_RECORDS: &str = "withheld-user/";
+
+/// Returns the task records that a restore keeps.
+pub fn restored_records(console: &ConsoleStore) -> impl Iterator<Item = &TaskRecord> {
+    let named = [SITE_RECORD_NAME, DISMISSALS_RECORD].map(|name| console.record(name));
+    let withheld = console.records_with_prefix(WITHHELD_USER_RECORDS);
+    named.into_iter().flatten().chain(withheld)
+}
 
 /// Row with the cluster key, encrypted to the recovery key. It is in no state store.
 const ENVELOPE_ROW: &str = "recovery/cluster-key";
@@ -40,7 +47,7 @@ pub struct SiteState {
     pub auth: AuthStore,
     /// The CA, with encrypted keys.
     pub ca: CaState,
-    /// Cluster settings and the [`RESTORED_RECORDS`].
+    /// Cluster settings and the [`restored_records`].
     pub console: ConsoleStore,
     /// The members. A snapshot has them in a table of etcd's instead.
     pub members: ClusterMembership,
@@ -116,9 +123,7 @@ pub(super) fn native_rows(shared: &MemberState, ca: &CaState, console: &ConsoleS
     let mut writes = ca.for_restored_cluster().to_metadata_writes();
     writes.extend(ConsoleStore::initial_writes(
         settings.values(),
-        RESTORED_RECORDS
-            .iter()
-            .filter_map(|name| console.record(name)),
+        restored_records(console),
     ));
     rows(writes).collect()
 }

@@ -2,9 +2,10 @@
 
 use data_encoding::HEXLOWER;
 use kvorum_admin_api::access_list::{AccessCredential, CredentialKind};
-use kvorum_admin_api::{CertificateIssuer, CertificateKind, CertificateState, TokenState};
+use kvorum_admin_api::{CertificateIssuer, CertificateState, TokenState};
 use kvorum_core::MemberId;
-use kvorum_core::auth::ROOT_USER;
+use kvorum_core::administrators::has_own_rights;
+use kvorum_core::auth::{ROOT_USER, is_usable_password};
 use kvorum_core::ca::{declared_serial, login_binding};
 use kvorum_member::MemberHandle;
 use kvorum_pki::Serial;
@@ -54,7 +55,7 @@ fn of_accounts(member: &MemberHandle, reports: &Reports) -> Held {
             held.push((name.to_string(), credential));
         };
 
-        if !user.password.is_empty() {
+        if is_usable_password(&user.password) {
             add(CredentialKind::Password, Vec::new());
         }
         if !accepting.is_empty() {
@@ -109,7 +110,7 @@ fn certificate(
         kind: CredentialKind::Certificate,
         id: summary.serial,
         series: Some(summary.series),
-        is_administrator: summary.kind == CertificateKind::Admin,
+        is_administrator: has_own_rights(key),
         issued_by: Some(summary.issued_by),
         hosts: Vec::from_iter(origin),
         missing_hosts: Vec::new(),

@@ -1,6 +1,7 @@
 //! The list of everyone who can get in. It has no state of its own: it joins users, keys, tokens and links by their names.
 
 mod credentials;
+pub(crate) mod pending;
 mod reports;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,8 @@ use kvorum_admin_api::{ByteString, GrantedAccess, KeyPermission, KeyRange};
 use crate::context::Admin;
 use crate::users;
 use reports::Reports;
+
+pub use pending::accept;
 
 /// Returns the list. Without a quorum, it is the last known one.
 pub async fn list(admin: &Admin) -> AccessList {
@@ -51,6 +54,7 @@ pub async fn list(admin: &Admin) -> AccessList {
         entries,
         unreachable_members: reports.unreachable_members,
         is_stale,
+        pending: pending::list(member),
     }
 }
 

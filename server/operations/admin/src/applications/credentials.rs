@@ -10,7 +10,7 @@ use kvorum_proto::kvorumpb::client_key::IssuedBy;
 use kvorum_proto::kvorumpb::{CertificateIssueRequest, CertificateKind};
 use kvorum_trust::{KeyOrigin, MemberCa as _};
 
-use super::snippets::{self, Connection};
+use super::endpoints::Endpoints;
 use crate::password;
 
 /// Files that authenticate an application, and how to renew them.
@@ -105,10 +105,11 @@ impl Issued {
     pub(super) fn bundle(
         self,
         member: &MemberHandle,
-        connection: &Connection<'_>,
+        name: &str,
+        endpoints: &Endpoints,
+        snippets: Vec<Snippet>,
     ) -> Result<ApplicationCredentials, AdminError> {
         let Self { mut files, renewal } = self;
-        let endpoints = connection.endpoints;
         if endpoints.has_tls() && endpoints.tls.uses_cluster_ca {
             let ca_state = member.ca_state();
             let roots = certificates_to_pem(ca_state.root_bundle());
@@ -117,18 +118,13 @@ impl Issued {
 
         // `kvorum app renew` reads this file.
         files.push(file("endpoints", endpoints.urls.join("\n") + "\n", false));
-        let snippets = snippets::all(connection);
-        files.push(file(
-            "README.md",
-            readme(connection.name, &renewal, &snippets),
-            false,
-        ));
+        files.push(file("README.md", readme(name, &renewal, &snippets), false));
 
-        let archive = archive(connection.name, &files, member.time().now).map_err(internal)?;
+        let archive = archive(name, &files, member.time().now).map_err(internal)?;
         Ok(ApplicationCredentials {
-            name: connection.name.to_owned(),
+            name: name.to_owned(),
             archive: Secret(base64::encode(&archive)),
-            warnings: endpoints.warnings(connection.name),
+            warnings: endpoints.warnings(name),
             files,
             snippets,
             renewal,

@@ -13,10 +13,10 @@ use kvorum_proto::authpb::Permission;
 use kvorum_proto::kvorumpb::CertificateKind;
 use kvorum_settings::{BACKUP_TARGET, NOTIFICATION_CHANNELS};
 
-use super::accounts::{self, Accounts, describe_access, permissions};
+use super::accounts::{self, Accounts, check_name, describe_access, permissions};
 use super::credentials::{generate_password, issue_certificate};
 use super::endpoints::Endpoints;
-use super::snippets::Connection;
+use super::snippets::{self, Connection};
 use crate::audit::Actor;
 use crate::context::Admin;
 
@@ -273,7 +273,7 @@ async fn create_application(
         has_password: request.password,
         endpoints: &endpoints,
     };
-    issued.bundle(member, &connection)
+    issued.bundle(member, name, &endpoints, snippets::all(&connection))
 }
 
 fn check_credential_type(
@@ -300,7 +300,12 @@ async fn reissue_credentials(
     let member = &admin.member;
     let endpoints = endpoints(admin).await?;
     let accounts = accounts(admin, actor);
-    let application = accounts.find(name)?;
+    let application = match accounts.find(name) {
+        Err(_) if member.auth().store().is_only_observer(name) => {
+            return observer_credentials(admin, actor, name, ttl_s, &endpoints).await;
+        }
+        found => found?,
+    };
 
     let is_usable =
         application.has_user && (application.has_password || endpoints.accept_certificates());
@@ -330,5 +335,25 @@ async fn reissue_credentials(
         has_password: application.has_password,
         endpoints: &endpoints,
     };
-    issued.bundle(member, &connection)
+    issued.bundle(member, name, &endpoints, snippets::all(&connection))
+}
+
+async fn observer_credentials(
+    admin: &Admin,
+    actor: &Actor,
+    name: &str,
+    ttl_s: i64,
+    endpoints: &Endpoints,
+) -> Result<ApplicationCredentials, AdminError> {
+    check_name(name)?;
+    if !endpoints.accept_certificates() {
+        let text = format!(
+            "the client port does not use the cluster CA: get a certificate for {name} from your own CA, or set a password"
+        );
+        return Err(AdminError::conflict(text));
+    }
+
+    let issued = issue_certificate(&admin.member, name, ttl_s, &actor.name).await?;
+    let snippets = vec![snippets::observer(name, endpoints)];
+    issued.bundle(&admin.member, name, endpoints, snippets)
 }

@@ -64,6 +64,17 @@ pub(super) fn all(connection: &Connection<'_>) -> Vec<Snippet> {
     clients.iter().map(|client| client(connection)).collect()
 }
 
+/// Returns the example for an observer, which reads no key.
+pub(super) fn observer(name: &str, endpoints: &Endpoints) -> Snippet {
+    let urls = shell_quote(&endpoints.urls.join(","));
+    let [cert, key] =
+        ["crt", "key"].map(|extension| shell_quote(&format!("{name}.{extension}")).to_string());
+    let code = format!(
+        "export KVORUM_ENDPOINTS={urls} KVORUM_CACERT=ca.crt\nexport KVORUM_CERT={cert} KVORUM_KEY={key}\nkvorum status\n"
+    );
+    snippet("kvorum", "Prometheus and curl use the same files.", code)
+}
+
 #[rustfmt::skip]
 fn etcdctl(connection: &Connection<'_>) -> Snippet {
     let name = connection.name;

@@ -8,7 +8,7 @@ use kvorum_admin_api::{
     JoinTokenRole, JoinTokenSummary, PermanentRevocation, Revocation, RevocationTarget,
     RootCertificate, RootState, RotationStage, RotationStatus, Timestamp, TokenState,
 };
-use kvorum_core::ca::CaState;
+use kvorum_core::ca::{CaState, RevocationCause};
 use kvorum_core::{MemberId, ca};
 use kvorum_member::MemberHandle;
 use kvorum_pki::{Serial, Validity, certificates_to_pem, fingerprint};
@@ -183,7 +183,7 @@ pub(crate) fn key_summary(
     key: &ClientKey,
     now: Timestamp,
 ) -> CertificateSummary {
-    let state = if ca_state.is_issued_by_removed_member(&key.series) {
+    let state = if ca_state.revocation_cause(key) == Some(RevocationCause::MemberRemoved) {
         CertificateState::MemberRemoved
     } else if ca_state.is_key_revoked(key) {
         CertificateState::Revoked
@@ -270,29 +270,33 @@ fn revocations(ca_state: &CaState, certificates: &[CertificateSummary]) -> Vec<R
         .map(|certificate| (&*certificate.series, certificate))
         .collect();
 
+    let keys = ca_state.client_keys.values();
+    let records: BTreeMap<&Bytes, &ClientKey> = keys.map(|key| (&key.series, key)).collect();
+
     let describe = |revocation: &kvorumpb::Revocation| {
-        let (target, subject, is_member_removed) = match revocation.subject.as_ref()? {
+        let (target, subject, record) = match revocation.subject.as_ref()? {
             Subject::Serial(serial) => {
                 let certificate = by_series.get(&*hex(serial));
                 (
                     RevocationTarget::Serial(hex(serial)),
                     certificate.map(|certificate| certificate.subject.clone()),
-                    ca_state.is_issued_by_removed_member(serial),
+                    records.get(serial).copied(),
                 )
             }
             Subject::User(user) => (
                 RevocationTarget::User(user.clone()),
                 Some(user.clone()),
-                false,
+                None,
             ),
         };
 
         // Without a record, the holder is unknown. A lockout deletes that of the member which it removes.
-        let permanent = match (is_member_removed, revocation.is_by_removal, &subject) {
-            (true, ..) => Some(PermanentRevocation::MemberRemoved),
-            (false, true, Some(_)) => Some(PermanentRevocation::UserDeleted),
-            (false, true, None) => Some(PermanentRevocation::HolderRemoved),
-            (false, false, _) => None,
+        let cause = record.and_then(|key| ca_state.revocation_cause(key));
+        let permanent = match cause.unwrap_or_else(|| RevocationCause::of(revocation, None)) {
+            RevocationCause::MemberRemoved => Some(PermanentRevocation::MemberRemoved),
+            RevocationCause::UserDeleted => Some(PermanentRevocation::UserDeleted),
+            RevocationCause::HolderRemoved => Some(PermanentRevocation::HolderRemoved),
+            RevocationCause::Administrator | RevocationCause::Withheld => None,
         };
 
         Some(Revocation {

@@ -31,6 +31,7 @@ pub(super) const fn attempt(operation: Op) -> &'static str {
         Op::CertificateEnrolled => "enroll certificate",
         Op::CertificateRevoked => "revoke certificate",
         Op::RevocationRemoved => "remove revocation",
+        Op::CredentialAccepted => "accept credential",
         Op::JoinTokenCreated => "create join token",
         Op::JoinTokenRevoked => "revoke join token",
         Op::JoinTokenReused => "reuse join token",

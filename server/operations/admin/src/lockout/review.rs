@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use data_encoding::HEXLOWER;
 use kvorum_admin_api::ErrorCode;
+use kvorum_admin_api::access_list::PendingCredential;
 use kvorum_admin_api::lockout::{AccessGroup, AccessItem, LockoutReview};
 use kvorum_core::MemberId;
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
@@ -15,6 +16,7 @@ use kvorum_core::ca::{
 use kvorum_core::lockout::{role_fingerprint, setting_fingerprint, user_fingerprint};
 use kvorum_member::AdminError;
 use kvorum_member::console_tables::digest;
+use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
 use kvorum_proto::kvorumpb::{
@@ -85,7 +87,11 @@ pub async fn review(
         .client_keys
         .values()
         .filter(|key| !ca.is_serial_revoked(&key.series));
-    items.extend(keys.map(|key| key_item(key, &auth, &members, &stolen, since)));
+    items.extend(keys.map(|key| {
+        let mut item = key_item(key, &auth, &members, &stolen, since);
+        item.is_recent |= was_accepted(key, &events);
+        item
+    }));
     let declared = ca.open_declared_keys();
     items.extend(declared.map(|key| declared_item(key, &ca, &members, &stolen, since)));
     items.extend(account_items(&auth, &events));
@@ -282,6 +288,15 @@ fn key_item(
         user: Some(key.user.clone()),
         ..item
     }
+}
+
+/// The record of a key that an administrator has accepted has the date of its certificate, which a forger chooses.
+fn was_accepted(key: &ClientKey, events: &[&AuditEvent]) -> bool {
+    let id = PendingCredential::id_of_key(&key.sha256);
+    events.iter().any(|event| {
+        AuditOperation::from_name(&event.operation) == Some(AuditOperation::CredentialAccepted)
+            && event.detail.contains(&id)
+    })
 }
 
 fn declared_item(

@@ -1,126 +1,122 @@
-//! The keys of clients in a restore. The CA is the latest one, so it has keys that the chosen state lacks.
-
-use std::collections::{BTreeMap, BTreeSet};
+//! The keys of clients on a way back, and the revocations of all states.
 
 use bytes::Bytes;
+use kvorum_core::administrators::has_own_rights;
 use kvorum_core::auth::AuthStore;
-use kvorum_core::ca::{CaState, merge_timelines, revocation, self_issuer, serials};
-use kvorum_core::membership::ClusterMembership;
+use kvorum_core::ca::{CaState, access_end, merge_timelines, self_issuer, serials};
 use kvorum_member::SiteState;
-use kvorum_proto::kvorumpb::revocation::Subject;
-use kvorum_proto::kvorumpb::{CaOp, CertificateKind, ClientKey, ca_op::Op};
 use kvorum_types::Timestamp;
 
-/// Name under which the revocations of a restore are listed.
-const BY: &str = "restore";
+use super::reconcile::{Later, Review, Source, Start};
 
-/// Returns the first of `cas`, with the revocations of all that the `chosen` state has not lifted. It also gets their records of
-/// applications' keys, without which those could be neither listed nor revoked as a series.
-pub(crate) fn combine_keys(cas: &[&CaState], chosen: &SiteState, now: Timestamp) -> CaState {
-    let cas = Vec::from_iter(cas.iter().map(|ca| chosen.ca.without_lifted(ca)));
-    let mut combined = merge_timelines(&cas, 0).ca;
-    combined.take_lifts_of(&chosen.ca);
-
-    for other in &cas {
-        for key in other.client_keys.values() {
-            // A record would give access to a key that is accepted only with one.
-            let root = |ca: &CaState| ca.roots.get(&key.root).map(|root| root.der.clone());
-            let is_accepted = root(&combined).is_some_and(|der| root(other) == Some(der))
-                && !combined.is_compromised(key.root)
-                && !combined.is_revoked_by_date(&key.user, key.issued_unix_s)
-                && key.not_after_unix_s > now.unix_s();
-            // With a record, only the revocation of the series counts.
-            let is_partly_revoked = !combined.is_serial_revoked(&key.series)
-                && serials(key).any(|serial| combined.is_serial_revoked(serial));
-
-            if is_accepted && !is_partly_revoked && !is_administrator(key, &chosen.auth) {
-                let record = combined.client_keys.entry(key.sha256.clone());
-                record.or_insert_with(|| key.clone());
-            }
-        }
-    }
-    combined
-}
-
-fn is_administrator(key: &ClientKey, auth: &AuthStore) -> bool {
-    key.kind() == CertificateKind::Admin || auth.is_root(&key.user)
-}
-
-/// Adds the revocations of the `chosen` state to `ca`, because a thief may have lifted them. Also revokes the administrators'
-/// keys among `later` that were issued since, because they carry their rights themselves.
-pub(crate) fn withhold_keys<'a>(
-    ca: &mut CaState,
+/// Returns the CA with the revocations of all `sources`. A key that is not valid in both the chosen and the `latest` states is
+/// withheld. `auth` has the resulting users.
+pub(super) fn remaining_keys(
+    start: &Start<'_>,
+    sources: &[Later],
+    latest: &[SiteState],
     auth: &AuthStore,
-    chosen: &CaState,
-    later: impl Iterator<Item = &'a ClientKey>,
     now: Timestamp,
-) {
-    *ca = merge_timelines(&[ca.clone(), chosen.clone()], 0).ca;
+) -> CaState {
+    let mut ca = with_revocations(start, sources);
+    ca.separate_revoked_keys();
 
-    let known = series_of(chosen);
-    for key in later.filter(|key| !known.contains(&key.series)) {
-        if is_administrator(key, auth) && self_issuer(key).is_none() {
-            revoke(ca, key, now);
+    // Without a record, a withheld key could be neither listed nor accepted.
+    if start.review == Review::ByAdministrator {
+        let others = latest.iter().map(|state| &state.ca);
+        for other in others.chain([start.chosen_ca]) {
+            add_records(&mut ca, other, now);
         }
     }
-}
 
-/// Lifts the revocations that only the deletion of a user of the `chosen` state has caused. Call [`withhold_keys`] afterward.
-pub(crate) fn reinstate_keys(ca: &mut CaState, chosen: &SiteState, now: Timestamp) {
-    let since: BTreeMap<Bytes, i64> = ca
-        .revoked_serials()
-        .filter_map(|revocation| match &revocation.subject {
-            Some(Subject::Serial(serial)) => Some((serial.clone(), revocation.since_unix_s)),
-            _ => None,
-        })
-        .collect();
-    let has_access = |user: &str| {
-        let mut keys = chosen.ca.client_keys.values();
-        chosen.auth.user(user).is_some()
-            || keys.any(|key| key.user == user && !chosen.ca.is_key_revoked(key))
+    let is_reinstating = start.reinstated_below > 0;
+    let is_in_both = |digest: &Bytes| {
+        start.chosen_ca.client_keys.contains_key(digest)
+            && (is_reinstating || start.ca.client_keys.contains_key(digest))
     };
-    let lifted = ca.reinstate_deleted_keys(has_access);
 
-    let mut deleted_unix_s: BTreeMap<&str, i64> = BTreeMap::new();
-    for key in &lifted {
-        let time = since.get(&key.series).copied();
-        if let Some(time) = time.filter(|_| !chosen.ca.is_serial_revoked(&key.series)) {
-            let first = deleted_unix_s.entry(&key.user).or_insert(time);
-            *first = time.min(*first);
-        }
-    }
-
-    // A key that was issued after the first deletion belongs to a later user of that name, and would get the earlier one's roles.
-    let known = series_of(&chosen.ca);
-    for key in ca.client_keys.clone().values() {
-        let is_namesake = deleted_unix_s.get(&*key.user).is_some_and(|deleted| {
-            key.created_unix_s >= *deleted && since.get(&key.series) != Some(deleted)
+    let mut withheld = Vec::new();
+    for key in ca.client_keys.values_mut() {
+        let last = latest.last().and_then(|state| {
+            let record = state.ca.client_keys.get(&key.sha256)?;
+            Some((record, &state.auth))
         });
-        if is_namesake && !known.contains(&key.series) {
-            revoke(ca, key, now);
+        if let Some((record, _)) = last.filter(|_| key.replaced_unix_s == 0) {
+            key.replaced_unix_s = record.replaced_unix_s;
+        }
+
+        // An administrator's key can have rights of its own in one state, and those of its user in the other.
+        let is_demoted =
+            last.is_some_and(|(record, auth)| record.uses_role && !auth.is_root(&key.user));
+        let chosen = start.chosen_ca.client_keys.get(&key.sha256);
+        let is_administrator_in_both = if chosen.is_some_and(has_own_rights) {
+            !is_demoted
+        } else {
+            start.auth.is_root(&key.user) && last.is_some_and(|(record, _)| has_own_rights(record))
+        };
+        if is_administrator_in_both && !auth.is_root(&key.user) {
+            key.uses_role = false;
+        }
+
+        let is_valid = is_in_both(&key.sha256) && !(is_demoted && has_own_rights(key));
+        if !is_valid && self_issuer(key).is_none() {
+            withheld.push(key.sha256.clone());
         }
     }
+    ca.withhold_keys(&withheld, now.unix_s());
+    ca
 }
 
-fn series_of(ca: &CaState) -> BTreeSet<&Bytes> {
-    ca.client_keys.values().map(|key| &key.series).collect()
+/// Combines the revocations, except for those that the chosen state has lifted. A later lift does not count against a state that
+/// has the revocation, because a thief may have made it.
+fn with_revocations(start: &Start<'_>, sources: &[Later]) -> CaState {
+    let chosen = start.chosen_ca;
+    let applicable = |later: &Later| {
+        let mut ca = chosen.applicable_part_of(&later.state.ca, &start.survivors);
+        // These files may be those of a drill, or of a restore to a wrong point. Neither has ended what it has withheld.
+        if matches!(later.source, Source::OldFiles { .. }) {
+            ca.release_keys_of(chosen);
+        }
+        ca
+    };
+    let merge = |first: Vec<CaState>, is_reinstated: bool| {
+        let selected = sources.iter().filter(|later| {
+            (later.state.auth.revision() < start.reinstated_below) == is_reinstated
+        });
+        let all = Vec::from_iter(first.into_iter().chain(selected.map(applicable)));
+        merge_timelines(&all, 0).ca
+    };
+
+    let mut ca = merge(vec![chosen.without_lifted(start.ca)], true);
+    ca.take_lifts_of(chosen);
+    if start.reinstated_below > 0 {
+        let users = start.base.unwrap_or(start.auth);
+        ca.reinstate_deleted_keys(|user| {
+            let mut keys = chosen.client_keys.values();
+            users.user(user).is_some()
+                || keys.any(|key| key.user == user && !chosen.is_key_revoked(key))
+        });
+    }
+    merge(vec![ca, chosen.clone()], false)
 }
 
-/// Without a record in `ca`, the certificates of a key are identified only by their serial numbers.
-fn revoke(ca: &mut CaState, key: &ClientKey, now: Timestamp) {
-    for serial in serials(key) {
-        if ca.is_serial_revoked(&key.series) && ca.client_keys.contains_key(&key.sha256) {
-            return;
-        }
-        if ca.is_serial_revoked(serial) {
-            continue;
-        }
+/// Adds the records that only `other` has, unless the access of their keys has ended.
+fn add_records(ca: &mut CaState, other: &CaState, now: Timestamp) {
+    if other.trust_domain() != ca.trust_domain() || other.lacks_lockout_of(ca) {
+        return;
+    }
 
-        let change = CaOp {
-            now_unix_s: now.unix_s(),
-            op: Some(Op::Revoke(revocation(Subject::Serial(serial.clone()), BY))),
-        };
-        // This fails only if there is no CA, or its table is full. The report shows the result.
-        let _ = ca.apply(&change, &ClusterMembership::default(), &mut Vec::new());
+    for key in other.client_keys.values() {
+        // With a record, only the revocation of the series counts.
+        let is_partly_revoked = !ca.is_serial_revoked(&key.series)
+            && serials(key).any(|serial| ca.is_serial_revoked(serial));
+        let has_ended = is_partly_revoked
+            || ca.is_revoked_by_date(&key.user, key.issued_unix_s)
+            || access_end(key) < now.unix_s();
+
+        if !has_ended && self_issuer(key).is_none() {
+            let record = ca.client_keys.entry(key.sha256.clone());
+            record.or_insert_with(|| key.clone());
+        }
     }
 }

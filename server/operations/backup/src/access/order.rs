@@ -1,4 +1,4 @@
-//! Tells which states of a site are later than the one that a cluster went back to.
+//! The records by which a cluster tells the states of its site that are later than the one it went back to.
 //!
 //! The auth revision orders the states of one history. Every way back raises it above that of all earlier histories, so it
 //! orders those too. Revocations have no such number, so a cluster records which saved states it has taken into account.
@@ -6,14 +6,17 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kvorum_core::auth::{AuthStore, DISABLED_PASSWORD};
+use kvorum_core::MemberId;
+use kvorum_core::auth::{AuthStore, is_usable_password};
 use kvorum_core::backend::MetadataWrite;
 use kvorum_core::console::ConsoleStore;
 use kvorum_member::{Record, SITE_RECORD, SiteState};
 use kvorum_types::Timestamp;
 use prost::Message;
 
-use super::users::{name_of, withhold};
+use super::reconcile::Outcome;
+use super::users::name_of;
+use super::withheld_users::WithheldUser;
 use crate::format::{Entry, decode_rows, encode_rows};
 
 pub(crate) const WAY_BACK_RECORD: Record<StoredWayBack> = Record::protobuf("way-back");
@@ -32,25 +35,25 @@ pub(crate) fn is_same_site(first: &SiteState, second: &SiteState) -> bool {
         return first == second;
     }
 
-    // A hash has a random salt, so an equal one was copied.
+    // A hash has a random salt, so an equal one was copied. Identically configured sites have the same member IDs, but then their
+    // files are not on one host.
     let mut users = first.auth.users();
-    users.any(|user| {
+    let has_same_hash = users.any(|user| {
         let other = second.auth.user(&name_of(&user.name));
-        user.password.len() > DISABLED_PASSWORD.len()
+        is_usable_password(&user.password)
             && other.is_some_and(|other| other.password == user.password)
-    })
+    });
+    let mut members = first.members.iter();
+    let has_same_member = members.any(|member| second.members.get(MemberId(member.id)).is_some());
+
+    has_same_hash || (has_same_member && may_be_same_site(first, second))
 }
 
-/// Returns `current` without the access that was ended in `later`, the state of a member's old files.
-///
-/// That member may itself have gone back to a time before `current`, as when a restore is repeated with a better point. It then
-/// lacks some access without having ended it, so only the changes since its way back count.
-pub(crate) fn withhold_ended_in(current: &AuthStore, later: &SiteState) -> AuthStore {
-    let way_back = WayBack::load(&later.console).filter(|way_back| {
-        (way_back.chosen_revision..way_back.auth.revision()).contains(&current.revision())
-    });
-    let base = way_back.as_ref().map_or(current, |way_back| &way_back.auth);
-    withhold(current, base, &later.auth, later.ca.is_initialized())
+/// Returns `true` if no CA tells the sites of two states apart, and they have a user in common.
+pub(crate) fn may_be_same_site(first: &SiteState, second: &SiteState) -> bool {
+    let mut names = first.auth.users().map(|user| name_of(&user.name));
+    !(first.ca.is_initialized() && second.ca.is_initialized())
+        && names.any(|name| second.auth.user(&name).is_some())
 }
 
 /// The last restore or recovery of a cluster. It is kept for the later states that could not be read at that time.
@@ -115,8 +118,18 @@ impl WayBack {
         })
     }
 
-    /// Returns the writes of this record and of `checked`, whose other states are yet to be checked.
-    pub(crate) fn record_writes(&self, mut checked: CheckedStates) -> Vec<MetadataWrite> {
+    /// Returns `true` if this way back has gone to a time before the users `other`, and is itself later than they are.
+    pub(super) fn has_skipped(&self, other: &AuthStore) -> bool {
+        (self.chosen_revision..self.auth.revision()).contains(&other.revision())
+    }
+
+    /// Returns the writes of this record, of the users that `outcome` withholds, and of `checked`, whose other states are yet
+    /// to be checked.
+    pub(crate) fn record_writes(
+        &self,
+        outcome: &Outcome,
+        mut checked: CheckedStates,
+    ) -> Vec<MetadataWrite> {
         let stored = StoredWayBack {
             auth_rows: encode_rows(SiteState::rows_of(self.auth.to_metadata_writes())),
             chosen_revision: self.chosen_revision,
@@ -125,10 +138,12 @@ impl WayBack {
         };
         checked.has_gone_back = true;
 
-        let records = [
+        let mut records = vec![
             WAY_BACK_RECORD.initial(&stored),
             CHECKED_RECORD.initial(&checked),
         ];
+        let users = outcome.withheld_users.iter();
+        records.extend(users.map(WithheldUser::initial_record));
         ConsoleStore::initial_writes(std::iter::empty(), &records)
     }
 }

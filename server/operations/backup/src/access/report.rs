@@ -1,28 +1,150 @@
 //! Describes the access that one state has and another lacks.
 
-use kvorum_core::auth::{AuthStore, DISABLED_PASSWORD, ROOT_USER};
-use kvorum_core::ca::{CaState, self_issuer};
-use kvorum_proto::authpb::Permission;
-use kvorum_proto::authpb::permission::Type;
-use kvorum_proto::kvorumpb::{CertificateKind, ClientKey, PresentedKey};
-use kvorum_proto::{AuditOperation, prefix_range_end};
-use kvorum_types::shell_quote;
+use std::fmt;
 
+use kvorum_admin_api::access_list::PendingCredential;
+use kvorum_core::auth::{AuthStore, ROOT_USER, is_usable_password, withheld_password};
+use kvorum_core::ca::{CaState, access_end, self_issuer};
+use kvorum_member::SiteState;
+use kvorum_proto::authpb::permission::Type;
+use kvorum_proto::authpb::{Permission, User};
+use kvorum_proto::kvorumpb::{CertificateKind, ClientKey, KeyRenewal, PresentedKey};
+use kvorum_proto::{AuditOperation, prefix_range_end};
+use kvorum_types::{Timestamp, shell_quote};
+
+use super::reconcile::{Outcome, Start};
 use super::rights::{self, has_root_role};
 use super::users::name_of;
+use super::withheld_users::WithheldUser;
 
 /// Access that a way back withholds or reinstates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AccessChange {
     /// Operation under which the audit log records that it was withheld.
     pub(crate) operation: AuditOperation,
-    pub(crate) text: String,
+    pub(super) access: String,
+    reason: Option<&'static str>,
+    /// How it comes back.
+    remedy: Option<String>,
+}
+
+impl AccessChange {
+    const fn new(operation: AuditOperation, access: String) -> Self {
+        Self {
+            operation,
+            access,
+            reason: None,
+            remedy: None,
+        }
+    }
+
+    /// Returns `true` for the key of a client.
+    pub(crate) fn is_certificate(&self) -> bool {
+        self.operation == AuditOperation::CertificateRevoked
+    }
+}
+
+impl fmt::Display for AccessChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.access)?;
+        if let Some(reason) = self.reason {
+            write!(f, " ({reason})")?;
+        }
+        match &self.remedy {
+            Some(remedy) => write!(f, "; {remedy}"),
+            None => Ok(()),
+        }
+    }
+}
+
+fn with_reason(mut changes: Vec<AccessChange>, reason: &'static str) -> Vec<AccessChange> {
+    for change in &mut changes {
+        change.reason = Some(reason);
+    }
+    changes
+}
+
+fn accepting(id: &str) -> String {
+    let command = PendingCredential::command(id);
+    format!("if you recognize it, run `{command}`")
+}
+
+/// Describes the access of the chosen state that the result lacks, and the passwords that it has disabled.
+pub(super) fn describe_ended(
+    start: &Start<'_>,
+    auth: &AuthStore,
+    ca: &CaState,
+    now: Timestamp,
+) -> Vec<AccessChange> {
+    let mut ended = describe_users(start.auth, auth);
+    ended.extend(describe_passwords(start.auth, auth));
+    ended.extend(describe_keys(start.chosen_ca, ca, now));
+
+    let mut changes = with_reason(ended, "ended later");
+    changes.extend(describe_disabled(start.auth, auth));
+    changes
+}
+
+/// Describes the access of the `latest` states that the `result` lacks.
+pub(super) fn describe_added(
+    latest: &[SiteState],
+    result: &SiteState,
+    withheld_users: &[WithheldUser],
+    now: Timestamp,
+) -> Vec<AccessChange> {
+    let mut added = Vec::new();
+
+    // A user that an earlier restore has withheld, and that none of these states has, is no news.
+    for withheld in withheld_users {
+        let name = withheld.name();
+        if latest.iter().all(|state| state.auth.user(&name).is_none()) {
+            continue;
+        }
+
+        let command = PendingCredential::command(&PendingCredential::id_of_user(&name));
+        added.push(AccessChange {
+            remedy: Some(format!(
+                "it comes back with any of its credentials that you accept, or with `{command}`"
+            )),
+            ..AccessChange::new(AuditOperation::UserDeleted, format!("user {name:?}"))
+        });
+        added.extend(describe_disabled_password(&withheld.user));
+    }
+
+    if let Some(last) = latest.last() {
+        added.extend(describe_users(&last.auth, &result.auth));
+
+        let is_usable = |user: &&User| {
+            let latest = last.auth.user(&name_of(&user.name));
+            latest.is_some_and(|latest| is_usable_password(&latest.password))
+        };
+        let users = result.auth.users().filter(is_usable);
+        added.extend(users.filter_map(describe_disabled_password));
+    }
+
+    let keys = latest.iter();
+    added.extend(keys.flat_map(|state| describe_keys(&state.ca, &result.ca, now)));
+    with_reason(added, "only in the latest state")
+}
+
+/// Describes the access that returns because the administrator has asked for the users as they were.
+pub(crate) fn describe_reinstated(
+    reinstated: &Outcome,
+    otherwise: &Outcome,
+    now: Timestamp,
+) -> Vec<String> {
+    let changes = [
+        describe_users(&reinstated.auth, &otherwise.auth),
+        describe_passwords(&reinstated.auth, &otherwise.auth),
+        describe_keys(&reinstated.ca, &otherwise.ca, now),
+    ];
+    Vec::from_iter(changes.into_iter().flatten().map(|change| change.access))
 }
 
 /// Describes the users, roles and rights that `first` has and `second` lacks.
-pub(crate) fn describe_users(first: &AuthStore, second: &AuthStore) -> Vec<AccessChange> {
+fn describe_users(first: &AuthStore, second: &AuthStore) -> Vec<AccessChange> {
     let mut changes = Vec::new();
-    let mut add = |operation, text| changes.push(AccessChange { operation, text });
+    let mut add = |operation, text| changes.push(AccessChange::new(operation, text));
     if second.is_enabled() && !first.is_enabled() {
         let text = "access without authentication".to_owned();
         add(AuditOperation::AuthenticationEnabled, text);
@@ -67,53 +189,61 @@ pub(crate) fn describe_users(first: &AuthStore, second: &AuthStore) -> Vec<Acces
 }
 
 /// Describes the passwords of `first` that `second` has replaced.
-pub(crate) fn describe_passwords(first: &AuthStore, second: &AuthStore) -> Vec<AccessChange> {
+fn describe_passwords(first: &AuthStore, second: &AuthStore) -> Vec<AccessChange> {
     let changes = first.users().filter_map(|user| {
         let name = name_of(&user.name);
         let is_replaced = second.user(&name)?.password != user.password;
-        (is_replaced && user.password.len() > DISABLED_PASSWORD.len()).then(|| AccessChange {
-            operation: AuditOperation::UserPasswordChanged,
-            text: format!("the earlier password of user {name:?}"),
+        (is_replaced && is_usable_password(&user.password)).then(|| {
+            let access = format!("the earlier password of user {name:?}");
+            AccessChange::new(AuditOperation::UserPasswordChanged, access)
         })
     });
     changes.collect()
 }
 
-/// Describes the passwords that are disabled in `result` but not in `before`, and how to set new ones.
-pub(crate) fn describe_disabled(before: &AuthStore, result: &AuthStore) -> Vec<AccessChange> {
-    let is_disabled = |store: &AuthStore, name: &str| {
-        let user = store.user(name);
-        user.is_some_and(|user| user.password == DISABLED_PASSWORD)
+/// Describes the passwords that `result` has disabled since `before`.
+fn describe_disabled(before: &AuthStore, result: &AuthStore) -> Vec<AccessChange> {
+    let changed = result.users().filter(|user| {
+        let earlier = before.user(&name_of(&user.name));
+        earlier.is_none_or(|earlier| earlier.password != user.password)
+    });
+    changed.filter_map(describe_disabled_password).collect()
+}
+
+/// Describes a user's password if it is disabled, and how the user gets in again.
+fn describe_disabled_password(user: &User) -> Option<AccessChange> {
+    if user.password.is_empty() || is_usable_password(&user.password) {
+        return None;
+    }
+
+    let name = name_of(&user.name);
+    let quoted = shell_quote(&name);
+    let (holder, link) = match &*name {
+        _ if !has_root_role(user) => ("user", String::new()),
+        ROOT_USER => ("administrator", " or `kvorum admin login-link`".to_owned()),
+        _ => (
+            "administrator",
+            format!(" or `kvorum admin login-link --user={quoted}`"),
+        ),
+    };
+    let replacing = format!("set another with `kvorum user passwd {quoted}`{link}");
+    let remedy = match withheld_password(&user.password) {
+        Some(_) => {
+            let accepting = accepting(&PendingCredential::id_of_password(&name));
+            format!("{accepting}, or else {replacing}")
+        }
+        None => replacing,
     };
 
-    let names = result.users().map(|user| name_of(&user.name));
-    let disabled = names.filter(|name| is_disabled(result, name) && !is_disabled(before, name));
-    let changes = disabled.map(|name| {
-        let quoted = shell_quote(&name);
-        let flag = match &*name {
-            ROOT_USER => String::new(),
-            _ => format!(" --user={quoted}"),
-        };
-        let text = if result.is_root(&name) {
-            format!(
-                "the latest password of administrator {name:?} is disabled; for a login link, run `kvorum admin \
-                 login-link{flag}` on a running member's host"
-            )
-        } else {
-            format!(
-                "the latest password of user {name:?} is disabled; set it with `kvorum user passwd {quoted}`"
-            )
-        };
-        AccessChange {
-            operation: AuditOperation::UserPasswordChanged,
-            text,
-        }
-    });
-    changes.collect()
+    let access = format!("the latest password of {holder} {name:?}");
+    Some(AccessChange {
+        remedy: Some(remedy),
+        ..AccessChange::new(AuditOperation::UserPasswordChanged, access)
+    })
 }
 
 /// Describes the keys and user names that `first` accepts and `second` rejects, except for the members' own keys.
-pub(crate) fn describe_keys(first: &CaState, second: &CaState) -> Vec<AccessChange> {
+fn describe_keys(first: &CaState, second: &CaState, now: Timestamp) -> Vec<AccessChange> {
     let is_accepted = |ca: &CaState, key: &ClientKey| {
         let presented = PresentedKey {
             sha256: key.sha256.clone(),
@@ -125,28 +255,43 @@ pub(crate) fn describe_keys(first: &CaState, second: &CaState) -> Vec<AccessChan
         };
         ca.key_rejection(&presented).is_none()
     };
+    let change = |access| AccessChange::new(AuditOperation::CertificateRevoked, access);
 
     let keys = first.client_keys.values();
     let keys = keys
-        .filter(|key| self_issuer(key).is_none())
+        .filter(|key| self_issuer(key).is_none() && access_end(key) >= now.unix_s())
         .filter(|key| is_accepted(first, key) && !is_accepted(second, key))
         .map(|key| {
             let holder = match key.kind() {
                 CertificateKind::Admin => "administrator",
                 _ => "user",
             };
-            format!("certificate {:x} of {holder} {:?}", key.serial, key.user)
+            let record = second.client_keys.get(&key.sha256);
+            let withheld = record.filter(|record| second.is_withheld(record));
+            AccessChange {
+                remedy: withheld.map(describe_remedy),
+                ..change(format!(
+                    "certificate {:x} of {holder} {:?}",
+                    key.serial, key.user
+                ))
+            }
         });
     let users = second.revoked_users.keys();
     let users = users
         .filter(|user| !first.is_user_revoked(user))
-        .map(|user| format!("all credentials of user {user:?}"));
+        .map(|user| change(format!("all credentials of user {user:?}")));
 
-    let change = |text| AccessChange {
-        operation: AuditOperation::CertificateRevoked,
-        text,
-    };
-    keys.chain(users).map(change).collect()
+    keys.chain(users).collect()
+}
+
+fn describe_remedy(key: &ClientKey) -> String {
+    let accepting = accepting(&PendingCredential::id_of_key(&key.sha256));
+    match key.renewal() {
+        KeyRenewal::Managed => {
+            format!("a member that manages it replaces it; otherwise, {accepting}")
+        }
+        _ => accepting,
+    }
 }
 
 fn describe(permission: &Permission) -> String {

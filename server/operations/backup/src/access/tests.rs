@@ -1,10 +1,15 @@
-//! Random histories of users, roles and keys with restores and recoveries, judged by the real permission check.
+//! Random histories of users, roles and keys with every way back. They run [`reconcile`], and the real permission check judges
+//! the result.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_core::auth::{AuthInfo, AuthStore, DISABLED_PASSWORD, ROOT_ROLE, RequiredPermission};
+use kvorum_core::MemberId;
+use kvorum_core::administrators::{self, has_own_rights};
+use kvorum_core::auth::{
+    AuthInfo, AuthStore, ROOT_ROLE, RequiredPermission, is_usable_password, withheld_password,
+};
 use kvorum_core::ca::CaState;
 use kvorum_core::membership::ClusterMembership;
 use kvorum_core::mvcc::interval::Interval;
@@ -18,6 +23,7 @@ use kvorum_proto::kvorumpb::{
 use kvorum_test_support::{Rng, seeds};
 use kvorum_types::Timestamp;
 
+use super::users::withhold;
 use super::*;
 
 const USERS: [&str; 3] = ["ada", "shop", "till"];
@@ -58,6 +64,18 @@ struct History {
     rng: Rng,
     now_unix_s: i64,
     state: SiteState,
+    /// Whether the cluster is at feature level 5.
+    uses_roles: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Way {
+    FromBackups,
+    /// A snapshot file, on a host with the latest files.
+    FromSnapshot,
+    Recovery,
+    /// The cluster runs before it finds the latest state.
+    Running,
 }
 
 impl History {
@@ -66,6 +84,7 @@ impl History {
             rng: Rng::with_seed(seed),
             now_unix_s: 1_800_000_000,
             state: SiteState::default(),
+            uses_roles: false,
         };
         history.change_ca(ca_op::Op::Init(CaInit {
             domain: vec![7; 16].into(),
@@ -99,7 +118,32 @@ impl History {
         applied.expect("a valid change");
     }
 
+    /// Converts the administrators as the state machine does after each change.
+    fn settle(&mut self) {
+        let SiteState { auth, ca, .. } = &mut self.state;
+        let mut due = administrators::due(ca, auth, self.now_unix_s);
+        due.retain(|_| self.uses_roles);
+
+        let mut shared = Arc::new(auth.clone());
+        administrators::convert(due, ca, &mut shared, &mut Vec::new());
+        *auth = Arc::unwrap_or_clone(shared);
+    }
+
     fn issue(&mut self, user: &str, kind: CertificateKind) -> Bytes {
+        self.certify(user, kind, Bytes::new())
+    }
+
+    /// Renews a key of this user with a new one.
+    fn renew(&mut self, user: &str) {
+        let ca = &self.state.ca;
+        let mut keys = ca.client_keys.values();
+        let old = keys.find(|key| key.user == user && !ca.is_key_revoked(key));
+        if let Some(old) = old.cloned() {
+            self.certify(user, old.kind(), old.sha256);
+        }
+    }
+
+    fn certify(&mut self, user: &str, kind: CertificateKind, renews: Bytes) -> Bytes {
         self.now_unix_s += 1;
         let serial = Bytes::copy_from_slice(&self.now_unix_s.to_be_bytes());
         self.change_ca(ca_op::Op::CertificateIssued(CertificateIssued {
@@ -112,7 +156,7 @@ impl History {
                 root: 1,
                 ..ClientKey::default()
             }),
-            renews: Bytes::new(),
+            renews,
         }));
         serial
     }
@@ -142,7 +186,7 @@ impl History {
         let key = Bytes::from_static(self.pick(&BOUNDS));
         let range_end = Bytes::from_static([self.pick(&BOUNDS), b""][usize::from(is_rare)]);
 
-        let op = match self.rng.u8(..24) {
+        let op = match self.rng.u8(..27) {
             0..3 => return self.add_user(&user),
             3 if is_rare => return self.delete(&user),
             3..6 => Op::RoleAdd(role),
@@ -166,7 +210,8 @@ impl History {
                 name: user,
                 password_hash: format!("hash {}", self.rng.u64(..)).into(),
             }),
-            22 => {
+            22 => return self.renew(&user),
+            23..26 => {
                 let kinds = [CertificateKind::Client, CertificateKind::Admin];
                 return drop(self.issue(&user, kinds[usize::from(is_rare)]));
             }
@@ -185,75 +230,80 @@ impl History {
         apply(&mut self.state.auth, op);
     }
 
+    fn steps(&mut self, count: usize) {
+        for _ in 0..count {
+            self.uses_roles |= self.rng.u8(..100) == 0;
+            self.step();
+            self.settle();
+        }
+    }
+
     /// Returns an earlier state and the latest one.
     fn run(&mut self) -> (SiteState, SiteState) {
-        (0..40).for_each(|_| self.step());
+        self.steps(40);
         let earlier = self.state.clone();
-        (0..self.rng.usize(..40)).for_each(|_| self.step());
+        let count = self.rng.usize(..40);
+        self.steps(count);
         (earlier, self.state.clone())
     }
 
-    /// Goes back to `chosen` as a restore does.
-    fn restore(&mut self, chosen: &SiteState, reinstates_users: bool) {
-        let (latest, now) = (self.state.clone(), self.now());
-        let SiteState { auth, ca, .. } = &mut self.state;
-
-        *auth = withhold(&chosen.auth, &chosen.auth, &latest.auth, true);
-        if reinstates_users {
-            *auth = chosen.auth.clone();
-            reinstate_keys(ca, chosen, now);
-        }
-        withhold_keys(ca, auth, &chosen.ca, latest.ca.client_keys.values(), now);
+    fn latest(&self, source: Source) -> [Later; 1] {
+        let mut state = self.state.clone();
+        state.ca = state.ca.for_restored_cluster();
+        [Later { state, source }]
     }
 
-    /// Goes back to `survivor` as a recovery does, which finds the latest state only after an application was added.
-    fn recover(&mut self, survivor: &SiteState) {
-        let latest = std::mem::replace(&mut self.state, survivor.clone());
-        self.add_user("new");
-
-        let saved = latest.ca.for_restored_cluster();
-        for change in self.state.ca.missed_revocations(&saved, &BTreeSet::new()) {
-            self.change_ca(change.op.expect("is set"));
+    /// Goes back to `chosen` with a command.
+    fn restore(&mut self, way: Way, chosen: &SiteState, reinstates_users: bool) -> Outcome {
+        let now = self.now();
+        let (converted_chosen, latest_ca) =
+            (converted(chosen, now), converted(&self.state, now).ca);
+        let files = Source::OldFiles {
+            is_superseded: false,
+        };
+        let (mut start, source) = match way {
+            Way::FromBackups => (
+                Start::restore(&converted_chosen, &latest_ca).out_of_backups(),
+                Source::NewestBackup,
+            ),
+            Way::FromSnapshot => (
+                Start::restore(&converted_chosen, &converted_chosen.ca),
+                files,
+            ),
+            Way::Recovery | Way::Running => (Start::recovery(chosen, MemberId(1)), files),
+        };
+        if reinstates_users {
+            start = start.reinstating_users();
         }
 
-        let mut later = latest.auth.clone();
-        disable_new_passwords(&mut later, &survivor.auth);
+        let outcome = reconcile(&start, &self.latest(source), now);
+        self.state.auth = WayBack::new(outcome.auth.clone(), outcome.known_revision, now).auth;
+        self.state.ca = outcome.ca.clone();
+        outcome
+    }
+
+    /// Goes back to `survivor` without a command, and finds the latest state only after a user was added.
+    fn revert(&mut self, survivor: &SiteState) {
+        let later = self.latest(Source::NewestBackup);
+        let way_back = WayBack::unrecorded(&survivor.auth);
+        self.state = survivor.clone();
+        self.add_user("new");
 
         // The first attempt is interrupted.
         for limit in [self.rng.usize(..4), usize::MAX] {
-            let auth = &mut self.state.auth;
-            let next = withhold(auth, &survivor.auth, &later, true);
-            for step in steps(auth, &next).into_iter().take(limit) {
-                assert!(apply(auth, step.clone()), "{step:?}");
+            let own = self.state.clone();
+            let start = Start::running(&own, &way_back, BTreeSet::new());
+            let outcome = reconcile(&start, &later, self.now());
+
+            for change in own.ca.missed_revocations(&outcome.ca, &BTreeSet::new()) {
+                self.change_ca(change.op.expect("is set"));
+            }
+            for step in steps(&own.auth, &outcome.auth).into_iter().take(limit) {
+                assert!(apply(&mut self.state.auth, step.clone()), "{step:?}");
             }
         }
         assert!(self.state.auth.user("new").is_some());
     }
-}
-
-fn check_users(seed: u64, [earlier, latest, result]: [&AuthStore; 3], is_restore: bool) {
-    let in_both = &rights(earlier) & &rights(latest);
-    assert_eq!(rights(result), in_both, "seed {seed}");
-
-    for name in USERS {
-        let is_root = earlier.is_root(name) && latest.is_root(name);
-        assert_eq!(result.is_root(name), is_root, "seed {seed}");
-
-        let is_administrator = earlier.is_root(name) || latest.is_root(name);
-        let users = earlier.user(name).zip(latest.user(name));
-        let password = users.map(|(old, new)| {
-            if (is_administrator || !is_restore) && old.password != new.password {
-                DISABLED_PASSWORD
-            } else {
-                new.password.clone()
-            }
-        });
-        let actual = result.user(name).map(|user| user.password.clone());
-        assert_eq!(actual, password, "seed {seed}");
-    }
-
-    let is_reported = !describe_users(earlier, result).is_empty();
-    assert!(is_reported || rights(earlier) == in_both, "seed {seed}");
 }
 
 fn accepted(ca: &CaState) -> BTreeSet<Bytes> {
@@ -263,36 +313,153 @@ fn accepted(ca: &CaState) -> BTreeSet<Bytes> {
         .collect()
 }
 
+/// A usable password or the serial number of an accepted key, with one thing that it may do: `None` for all.
+type Grant = (Bytes, Option<Right>);
+
+fn grants(state: &SiteState) -> BTreeSet<Grant> {
+    let SiteState { auth, ca, .. } = state;
+    let passwords = USERS.iter().filter_map(|name| {
+        let hash = &auth.user(name)?.password;
+        is_usable_password(hash).then(|| (hash.clone(), *name, false))
+    });
+    let keys = ca
+        .client_keys
+        .values()
+        .filter(|key| !ca.is_key_revoked(key));
+    let keys = keys.map(|key| (key.serial.clone(), &*key.user, has_own_rights(key)));
+
+    let rights = rights(auth);
+    let mut grants = BTreeSet::new();
+    for (credential, name, has_own_rights) in passwords.chain(keys) {
+        let user = USERS.into_iter().find(|user| *user == name).expect("known");
+        let is_administrator = has_own_rights || auth.is_root(user);
+
+        let all = PROBES
+            .iter()
+            .flat_map(|key| [false, true].map(|is_write| (user, *key, is_write)));
+        let held = all.filter(|right| is_administrator || rights.contains(right));
+        grants.extend(held.map(|right| (credential.clone(), Some(right))));
+        grants.extend(is_administrator.then_some((credential, None)));
+    }
+    grants
+}
+
+/// Checks that each credential of the latest state that does not work is listed, with the command that brings it back.
+fn check_list(outcome: &Outcome, latest: &SiteState, context: &str) {
+    let listed = Vec::from_iter(outcome.withheld.iter().map(ToString::to_string)).join("\n");
+
+    for serial in &accepted(&latest.ca) - &accepted(&outcome.ca) {
+        let line = listed
+            .lines()
+            .find(|line| line.contains(&format!("{serial:x}")));
+        let is_offered = line.is_some_and(|line| line.contains("kvorum access accept key:"));
+        assert!(is_offered, "{context}: {serial:x} in {listed}");
+    }
+
+    for user in latest
+        .auth
+        .users()
+        .filter(|user| is_usable_password(&user.password))
+    {
+        let name = String::from_utf8_lossy(&user.name);
+        let mut users = outcome.auth.clone();
+        for withheld in &outcome.withheld_users {
+            users = withheld.added_to(&users);
+        }
+
+        let stored = &users.user(&name).expect("it exists or can return").password;
+        if *stored != user.password {
+            assert_eq!(
+                withheld_password(stored),
+                Some(user.password.clone()),
+                "{context}"
+            );
+            assert!(
+                listed.contains(&format!("password:{name}")),
+                "{context}: {listed}"
+            );
+        }
+    }
+}
+
 #[test]
-fn no_way_back_revives_access_or_grants_more() {
+fn credential_has_what_it_has_in_both_states_after_every_way_back() {
     for seed in seeds(300) {
         let mut history = History::new(seed);
-        for _ in 0..3 {
+        for round in 0..3 {
             let (earlier, latest) = history.run();
-            let is_restore = history.rng.bool();
-            if is_restore {
-                history.restore(&earlier, false);
+            let ways = [
+                Way::FromBackups,
+                Way::FromSnapshot,
+                Way::Recovery,
+                Way::Running,
+            ];
+            let way = history.pick(&ways);
+            let context = format!("seed {seed}, round {round}, {way:?}");
+
+            if way == Way::Running {
+                history.revert(&earlier);
             } else {
-                history.recover(&earlier);
+                let outcome = history.restore(way, &earlier, false);
+                check_list(&outcome, &latest, &context);
             }
 
-            let result = &history.state;
-            check_users(
-                seed,
-                [&earlier.auth, &latest.auth, &result.auth],
-                is_restore,
+            // A key with rights of its own is withheld altogether if its user has lost the root role.
+            let in_both = &grants(&earlier) & &grants(&latest);
+            let result = grants(&history.state);
+            assert!(
+                result.is_subset(&in_both),
+                "{context}: {:?}",
+                &result - &in_both
             );
-
-            let (before, after) = (accepted(&earlier.ca), accepted(&latest.ca));
-            let kept = accepted(&result.ca);
-            assert!(kept.is_subset(&after), "seed {seed}");
-            assert!(kept.is_superset(&(&before & &after)), "seed {seed}");
-            for serial in kept.difference(&before) {
-                let key = result.ca.key_with_serial(serial).expect("is recorded");
-                assert_eq!(key.kind(), CertificateKind::Client, "seed {seed}");
+            for (credential, right) in &in_both - &result {
+                let key = history.state.ca.key_with_serial(&credential);
+                let is_demoted = key.is_some_and(has_own_rights)
+                    && !in_both.contains(&(credential.clone(), None));
+                assert!(is_demoted, "{context}: {credential:x} has lost {right:?}");
             }
         }
     }
+}
+
+#[test]
+fn restoring_the_latest_state_withholds_nothing() {
+    for seed in seeds(50) {
+        let mut history = History::new(seed);
+        let (_, latest) = history.run();
+
+        let way = history.pick(&[Way::FromBackups, Way::FromSnapshot, Way::Recovery]);
+        let outcome = history.restore(way, &latest, false);
+        assert_eq!(outcome.withheld, [], "seed {seed}");
+        assert_eq!(grants(&history.state), grants(&latest), "seed {seed}");
+    }
+}
+
+#[test]
+fn restore_after_a_drill_to_an_earlier_point_withholds_nothing() {
+    let mut history = History::new(1);
+    history.add_user("shop");
+    let too_early = history.state.clone();
+    history.add_user("till");
+    history.issue("shop", CertificateKind::Client);
+    let latest = history.state.clone();
+
+    let drill = history.restore(Way::FromBackups, &too_early, false);
+    let way_back = WayBack::new(drill.auth.clone(), drill.known_revision, history.now());
+    let mut writes = way_back.record_writes(&drill, CheckedStates::default());
+    writes.extend(way_back.auth.to_metadata_writes());
+    writes.extend(drill.ca.to_metadata_writes());
+    history.state = SiteState::decode(&SiteState::rows_of(writes));
+
+    let mut copy = history.state.clone();
+    let outcome = history.restore(Way::FromSnapshot, &latest, false);
+    assert_eq!(outcome.withheld, []);
+
+    // What the copy has ended itself stays ended.
+    apply(&mut copy.auth, Op::UserDelete("shop".into()));
+    history.state = copy;
+    let users = history.restore(Way::FromSnapshot, &latest, false).auth;
+    assert!(users.user("till").is_some() && users.user("shop").is_none());
 }
 
 /// Returns a store whose only user has two roles, with these types of permission for one range.
@@ -379,9 +546,9 @@ fn reinstating_users_lifts_only_their_deletion() {
         history.issue("shop", client);
     }
 
-    history.restore(&chosen, true);
-    let expected = BTreeSet::from([kept, administrator, added]);
-    assert_eq!(accepted(&history.state.ca), expected);
+    let ca = history.restore(Way::FromBackups, &chosen, true).ca;
+    assert_eq!(accepted(&ca), BTreeSet::from([kept, administrator]));
+    assert!(ca.is_withheld(ca.key_with_serial(&added).expect("is recorded")));
 }
 
 #[test]
@@ -399,23 +566,5 @@ fn administrator_password_is_disabled_if_authentication_was_enabled_later() {
 
     let result = withhold(&chosen, &chosen, latest, false);
     let password = result.user("root").map(|root| root.password.clone());
-    assert_eq!(password, Some(DISABLED_PASSWORD));
-}
-
-#[test]
-fn repeated_restore_withholds_only_what_the_first_one_has_ended() {
-    let mut history = History::new(1);
-    history.add_user("shop");
-    let too_early = history.state.auth.clone();
-    history.add_user("till");
-    let chosen = history.state.auth.clone();
-
-    let way_back = WayBack::new(too_early, chosen.revision(), history.now());
-    let mut rows = SiteState::rows_of(way_back.record_writes(CheckedStates::default()));
-    rows.extend(SiteState::rows_of(way_back.auth.to_metadata_writes()));
-    history.state = SiteState::decode(&rows);
-    apply(&mut history.state.auth, Op::UserDelete("shop".into()));
-
-    let result = withhold_ended_in(&chosen, &history.state);
-    assert!(result.user("till").is_some() && result.user("shop").is_none());
+    assert!(password.is_some_and(|hash| withheld_password(&hash).is_some()));
 }

@@ -1,7 +1,7 @@
 //! Takes from users and roles what a later state has ended.
 
 use bytes::Bytes;
-use kvorum_core::auth::{AuthStore, DISABLED_PASSWORD, ROOT_ROLE, ROOT_USER};
+use kvorum_core::auth::{AuthStore, DISABLED_PASSWORD, ROOT_ROLE, ROOT_USER, withhold_password};
 use kvorum_proto::authpb::{Role, User};
 
 use super::rights::{self, has_root_role};
@@ -13,11 +13,11 @@ pub(super) fn name_of(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()
 }
 
-/// Returns `current` without the access that `base` has and `later` lacks, and with the passwords that `later` has changed.
+/// Returns `current` without the access that `base` has and `later` lacks, and without the passwords that `later` has changed.
 ///
 /// `base` is the state to which the cluster went back, and `current` is what it has become since. During a restore they are
 /// the same, so each user gets the rights that it has in both `current` and `later`.
-pub(crate) fn withhold(
+pub(super) fn withhold(
     current: &AuthStore,
     base: &AuthStore,
     later: &AuthStore,
@@ -34,7 +34,7 @@ pub(crate) fn withhold(
             let old = base.user(&name_of(&new.name));
             if old.is_some_and(|old| old.password != new.password) {
                 let mut kept = new.clone();
-                take_password(&mut kept, new, true);
+                take_password(&mut kept, new);
                 next.import_user(kept);
             }
         }
@@ -63,7 +63,7 @@ pub(crate) fn withhold(
                 kept.roles
                     .retain(|role| new.roles.contains(role) || !old.roles.contains(role));
                 if user.password == old.password && new.password != old.password {
-                    take_password(&mut kept, new, has_root_role(user) || has_root_role(new));
+                    take_password(&mut kept, new);
                 }
 
                 let wanted = rights::remaining(
@@ -91,15 +91,14 @@ pub(crate) fn withhold(
     next
 }
 
-/// Disables the passwords of `later` that `base` lacks, so that [`withhold`] ends the earlier ones without granting these.
-pub(crate) fn disable_new_passwords(later: &mut AuthStore, base: &AuthStore) {
+/// Withholds the passwords of `later` that `base` lacks, so that [`withhold`] grants none even if authentication was disabled.
+pub(super) fn withhold_new_passwords(later: &mut AuthStore, base: &AuthStore) {
     for user in later.clone().users() {
         let password = match base.user(&name_of(&user.name)) {
             // A user without a password has none to end.
             Some(old) if old.password.is_empty() => Bytes::new(),
             Some(old) if old.password == user.password => continue,
-            _ if user.password.is_empty() => continue,
-            _ => DISABLED_PASSWORD,
+            _ => withhold_password(&user.password),
         };
         later.import_user(User {
             password,
@@ -127,14 +126,11 @@ fn remaining_role(role: &Role, base: &AuthStore, later: &AuthStore) -> Option<Ro
     })
 }
 
-/// The earlier password may have leaked, and a thief may have set the later one. An administrator therefore gets neither.
-fn take_password(user: &mut User, later: &User, is_administrator: bool) {
+/// The earlier password may have leaked, and a thief may have set the later one. So neither works, and an administrator can accept
+/// the later.
+fn take_password(user: &mut User, later: &User) {
     user.options = later.options;
-    user.password = if is_administrator && !later.password.is_empty() {
-        DISABLED_PASSWORD
-    } else {
-        later.password.clone()
-    };
+    user.password = withhold_password(&later.password);
 }
 
 fn unused_role_name(user: &str, stores: [&AuthStore; 3]) -> String {

@@ -17,7 +17,7 @@ use kvorum_storage::verify::{read_entries, read_tables};
 
 use super::replay::Replay;
 use super::{OfflineError, rejected};
-use crate::access::{WAY_BACK_RECORD, is_same_site};
+use crate::access::{Later, Source, WAY_BACK_RECORD, is_same_site, may_be_same_site};
 use crate::format::encode_rows;
 
 /// Default distance by which a restore raises the revision. It also compacts there.
@@ -36,7 +36,7 @@ pub(crate) struct OldFiles {
     pub(crate) state: SiteState,
     /// Whether a restore has followed that did not raise the auth revision, as in 0.5.0. These users are then the earlier ones,
     /// however high their revision is.
-    pub(crate) is_superseded: bool,
+    is_superseded: bool,
     restores: i64,
 }
 
@@ -58,6 +58,11 @@ impl OldFiles {
         for dir in dirs.iter().filter(|dir| dir.join(STATE).exists()) {
             match Self::read(dir) {
                 Ok(files) if is_same_site(state, &files.state) => found.push(files),
+                Ok(files) if files.may_have_ended_access_of(state) => warnings.push(format!(
+                    "the users in {} differ, and nothing shows that they are this site's, so their changes are not applied. \
+                     If they are, repeat the password changes and deletions that were made there",
+                    dir.display()
+                )),
                 Ok(_) => {}
                 Err(error) => {
                     let error = error.to_string();
@@ -82,6 +87,20 @@ impl OldFiles {
         found
     }
 
+    fn may_have_ended_access_of(&self, state: &SiteState) -> bool {
+        may_be_same_site(state, &self.state) && self.state.auth.revision() > state.auth.revision()
+    }
+
+    /// Returns these files as a source of [`reconcile`](crate::access::reconcile).
+    pub(crate) fn to_later(&self) -> Later {
+        Later {
+            state: self.state.clone(),
+            source: Source::OldFiles {
+                is_superseded: self.is_superseded,
+            },
+        }
+    }
+
     /// Reads the state store, and the log up to its first defect.
     fn read(dir: &Path) -> Result<Self, OfflineError> {
         let tables = read_tables(Arc::new(RealDisk::new(dir)))?;
@@ -97,6 +116,7 @@ impl OldFiles {
         let machine = replay.machine;
         let mut state = SiteState::of(machine.auth(), machine.ca(), machine.console());
         state.ca = state.ca.for_restored_cluster();
+        state.members = machine.members().clone();
         Ok(Self {
             dir: dir.to_owned(),
             state,
@@ -115,6 +135,7 @@ impl OldFiles {
 
         let mut writes = ca.to_metadata_writes();
         writes.extend(auth.to_metadata_writes());
+        writes.extend(self.state.members.to_metadata_writes());
         writes.extend(ConsoleStore::initial_writes(std::iter::empty(), records));
 
         let path = left_state_path(data_dir);

@@ -4,9 +4,7 @@
 
 use std::path::Path;
 
-use kvorum_core::auth::AuthStore;
 use kvorum_core::backend::MetadataWrite;
-use kvorum_core::ca::CaState;
 use kvorum_member::{SITE_RECORD, SiteState};
 use kvorum_pki::seal::ClusterKey;
 use kvorum_storage::data_dir::PKI;
@@ -14,8 +12,7 @@ use kvorum_trust::saved_cluster_key;
 use kvorum_types::Timestamp;
 
 use crate::access::{
-    AccessChange, CheckedStates, WayBack, combine_keys, describe_disabled, describe_keys,
-    describe_passwords, describe_users, reinstate_keys, withhold, withhold_ended_in, withhold_keys,
+    CheckedStates, Later, Source, Start, WayBack, converted, describe_reinstated, reconcile,
 };
 use crate::offline::OldFiles;
 
@@ -31,10 +28,10 @@ pub struct AccessOptions<'a> {
 /// What the backups know about the latest access.
 #[derive(Clone, Debug)]
 pub(super) struct LatestAccess {
-    /// The latest state, whose users lack what any other timeline has ended.
+    /// The latest state.
     pub(super) state: SiteState,
-    /// The last CA of each timeline.
-    pub(super) cas: Vec<CaState>,
+    /// The last states of the other timelines.
+    pub(super) others: Vec<Later>,
     pub(super) checked: CheckedStates,
     /// The highest revision of any timeline.
     pub(super) revision: i64,
@@ -49,6 +46,8 @@ pub(super) struct AccessSources {
     /// The key that opens `site`; `None` if the new cluster gets its own CA.
     pub(super) cluster_key: Option<ClusterKey>,
     pub(super) backups: Option<LatestAccess>,
+    /// Whether `chosen` is one of the backups, and not a snapshot file that may be newer.
+    pub(super) is_from_backups: bool,
 }
 
 /// The users, the CA and the settings with which a restored cluster starts.
@@ -70,10 +69,11 @@ pub struct RestoredAccess {
 impl RestoredAccess {
     pub(super) fn new(sources: AccessSources, options: AccessOptions<'_>) -> Self {
         let AccessSources {
-            chosen,
+            mut chosen,
             site,
             cluster_key,
             backups,
+            is_from_backups,
         } = sources;
         let mut warnings = Vec::new();
         let old_files = OldFiles::of_site(options.data_dir, None, &site, &mut warnings);
@@ -90,53 +90,55 @@ impl RestoredAccess {
             access.adopt_lockout(files);
         }
 
+        // A cluster that gets its own CA has no administrators' keys.
         let now = Timestamp::now();
-        let saved = backups.as_ref().map(|backups| &backups.state);
-        let (auth, latest) = remaining_users(&chosen, saved, &old_files, &access.site.ca);
-        let known_revision = latest.auth.revision().max(chosen.auth.revision());
+        let has_ca = access.cluster_key.is_some();
+        if has_ca {
+            chosen = converted(&chosen, now);
+            access.site.ca = converted(&access.site, now).ca;
+        }
 
-        let mut cas = vec![&access.site.ca];
-        cas.extend(saved.map(|state| &state.ca));
-        cas.extend(backups.iter().flat_map(|backups| &backups.cas));
-        cas.extend(old_files.iter().map(|files| &files.state.ca));
-        let merged = combine_keys(&cas, &chosen, now);
-        let later_keys = || {
-            let states = saved.into_iter().chain([latest]);
-            states.flat_map(|state| state.ca.client_keys.values())
-        };
-        let mut ca = merged.clone();
-        withhold_keys(&mut ca, &auth, &chosen.ca, later_keys(), now);
+        let mut later = Vec::new();
+        let mut checked = CheckedStates::default();
+        if let Some(backups) = backups {
+            later.push(Later {
+                state: backups.state,
+                source: Source::NewestBackup,
+            });
+            later.extend(backups.others);
+            checked = backups.checked;
+        }
+        later.extend(old_files.iter().map(OldFiles::to_later));
 
-        (access.site.auth, access.site.ca) = if options.reinstates_users {
-            let mut reinstated = merged;
-            reinstate_keys(&mut reinstated, &chosen, now);
-            withhold_keys(&mut reinstated, &chosen.auth, &chosen.ca, later_keys(), now);
+        let mut start = Start::restore(&chosen, &access.site.ca);
+        if is_from_backups {
+            start = start.out_of_backups();
+        }
+        let mut outcome = reconcile(&start, &later, now);
+        if options.reinstates_users {
+            let reinstated = reconcile(&start.reinstating_users(), &later, now);
+            access.reinstated = describe_reinstated(&reinstated, &outcome, now);
+            outcome = reinstated;
+        }
 
-            access.reinstated = texts([
-                describe_users(&chosen.auth, &auth),
-                describe_passwords(&chosen.auth, &auth),
-                describe_keys(&reinstated, &ca),
-            ]);
-            (chosen.auth.clone(), reinstated)
-        } else {
-            (auth, ca)
-        };
-
-        let mut later_cas = vec![&latest.ca];
-        later_cas.extend(backups.as_ref().map(|backups| &backups.state.ca));
-        access.list_withheld(&chosen, &latest.auth, &later_cas);
+        let withheld = outcome.withheld.iter();
+        let withheld = withheld.filter(|change| has_ca || !change.is_certificate());
+        access.withheld = withheld.map(ToString::to_string).collect();
 
         // The snapshot of a cluster without a CA and backups is restored exactly, as etcd does it.
         let site = &mut access.site;
+        site.auth = outcome.auth.clone();
         let has_backups = SITE_RECORD.stored(&site.console).is_some();
         if site.ca.is_initialized() || has_backups || !old_files.is_empty() {
-            let mut way_back = WayBack::new(site.auth.clone(), known_revision, now);
+            let mut way_back = WayBack::new(site.auth.clone(), outcome.known_revision, now);
             way_back.has_reinstated_users = options.reinstates_users;
 
-            let checked = backups.map(|backups| backups.checked).unwrap_or_default();
-            access.record_writes = way_back.record_writes(checked);
+            access.record_writes = way_back.record_writes(&outcome, checked);
             site.auth = way_back.auth;
         }
+
+        site.ca = outcome.ca;
+        site.ca.date_replaced_members(now.unix_s());
         access
     }
 
@@ -162,61 +164,4 @@ impl RestoredAccess {
             )),
         }
     }
-
-    fn list_withheld(&mut self, chosen: &SiteState, latest: &AuthStore, later_cas: &[&CaState]) {
-        let SiteState { auth, ca, .. } = &self.site;
-        let mut ended = describe_users(&chosen.auth, auth);
-        ended.extend(describe_passwords(&chosen.auth, auth));
-        let mut added = describe_users(latest, auth);
-        added.retain(|change| !ended.contains(change));
-
-        if self.cluster_key.is_some() {
-            ended.extend(describe_keys(&chosen.ca, ca));
-            for change in later_cas.iter().flat_map(|later| describe_keys(later, ca)) {
-                if !ended.contains(&change) && !added.contains(&change) {
-                    added.push(change);
-                }
-            }
-        }
-
-        let with_reason = |changes: Vec<AccessChange>, reason: &'static str| {
-            let changes = changes.into_iter();
-            changes.map(move |change| format!("{} ({reason})", change.text))
-        };
-        self.withheld.extend(with_reason(ended, "ended later"));
-        self.withheld
-            .extend(with_reason(added, "only in the latest state"));
-        self.withheld
-            .extend(texts([describe_disabled(&chosen.auth, auth)]));
-    }
-}
-
-/// Returns the chosen users without what was ended later, and the latest state that was taken into account.
-fn remaining_users<'a>(
-    chosen: &'a SiteState,
-    saved: Option<&'a SiteState>,
-    old_files: &'a [OldFiles],
-    restored_ca: &CaState,
-) -> (AuthStore, &'a SiteState) {
-    let mut auth = chosen.auth.clone();
-    let mut latest = chosen;
-    if let Some(saved) = saved {
-        auth = withhold(&auth, &auth, &saved.auth, saved.ca.is_initialized());
-        latest = saved;
-    }
-
-    let old_files = old_files.iter().filter(|files| !files.is_superseded);
-    for state in old_files.map(|files| &files.state) {
-        let is_later = state.auth.revision() >= latest.auth.revision().max(auth.revision());
-        if is_later && !state.ca.lacks_lockout_of(restored_ca) {
-            auth = withhold_ended_in(&auth, state);
-            latest = state;
-        }
-    }
-    (auth, latest)
-}
-
-fn texts<const N: usize>(changes: [Vec<AccessChange>; N]) -> Vec<String> {
-    let changes = changes.into_iter().flatten();
-    changes.map(|change| change.text).collect()
 }

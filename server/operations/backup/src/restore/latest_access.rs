@@ -1,11 +1,12 @@
 //! Reads the latest users, CA and settings from the backups of a site, whose timelines may disagree.
 
+use kvorum_core::auth::AuthStore;
 use kvorum_core::ca::merge_timelines;
 use kvorum_member::SiteState;
 
 use super::access_control::LatestAccess;
 use super::error::{RestoreError, describe_branch, explain};
-use crate::access::{CheckedStates, withhold};
+use crate::access::{CheckedStates, Later, Source};
 use crate::catalog::Timeline;
 use crate::format::{Entry, EntryKind, TimelineId};
 use crate::site::Site;
@@ -79,45 +80,44 @@ pub(super) async fn read(
         );
     }
 
-    let mut latest = states.remove(merged.base);
-    for other in states.iter().rev() {
-        withhold_concurrent(site, &timelines, &mut latest, other).await;
+    let latest = states.remove(merged.base);
+    let mut others = Vec::new();
+    for other in states.into_iter().rev() {
+        let base = concurrent_base(site, &timelines, &latest, &other).await;
+        others.push(Later {
+            state: other.state,
+            source: base.map_or(Source::OlderBackup, |base| Source::Concurrent { base }),
+        });
     }
 
     let revisions = site.catalog.entries().map(|entry| entry.end.revision);
     Ok(LatestAccess {
         state: latest.state,
-        cas,
+        others,
         checked,
         revision: revisions.max().unwrap_or(0),
     })
 }
 
-/// Takes from the users of `latest` what `other` has ended while both were being written, as by a member and a copy of it.
-/// What was saved before a timeline began, its cluster has already taken into account.
-async fn withhold_concurrent(
+/// Returns the users from which `latest` and `other` have parted, if both were being written at the same time. What was saved
+/// before a timeline began, its cluster has already taken into account.
+async fn concurrent_base(
     site: &Site,
     timelines: &[Timeline],
-    latest: &mut LastState,
+    latest: &LastState,
     other: &LastState,
-) {
+) -> Option<AuthStore> {
     let find = |id| timelines.iter().find(|timeline| Some(timeline.id) == id);
-    let (Some(own), Some(others)) = (find(latest.timeline), find(other.timeline)) else {
-        return;
-    };
+    let (own, others) = (find(latest.timeline)?, find(other.timeline)?);
 
     let states = || own.of_kind(EntryKind::State);
     let shared = states().rfind(|entry| others.entries.binary_search(entry).is_ok());
     let start = shared.or_else(|| states().next());
-    let Some(start) = start.filter(|start| start.order < other.entry.order) else {
-        return;
-    };
+    let start = start.filter(|start| start.order < other.entry.order)?;
 
     // Without that state, everything that `other` lacks counts as ended.
-    let base = site.rows(start).await.map(|rows| SiteState::decode(&rows));
-    let SiteState { auth, ca, .. } = &latest.state;
-    let base = base.as_ref().map_or(auth, |base| &base.auth);
-    if other.state.auth.revision() > base.revision() && !other.state.ca.lacks_lockout_of(ca) {
-        latest.state.auth = withhold(auth, base, &other.state.auth, ca.is_initialized());
-    }
+    Some(match site.rows(start).await {
+        Ok(rows) => SiteState::decode(&rows).auth,
+        Err(_) => latest.state.auth.clone(),
+    })
 }

@@ -209,6 +209,7 @@ impl PreparedRestore {
             site: self.latest.state.clone(),
             cluster_key: cluster_key(&self.latest.state, Some(key), None)?,
             backups: Some(self.latest.clone()),
+            is_from_backups: true,
         };
         Ok(RestoredAccess::new(sources, options))
     }

@@ -6,9 +6,10 @@ use kvorum_core::auth::AuthStore;
 use kvorum_core::backend::MetadataWrite;
 use kvorum_core::ca::CaState;
 use kvorum_core::console::ConsoleStore;
+use kvorum_core::membership::ClusterMembership;
 use kvorum_etcd_files::bbolt::{SnapshotTables, read_access};
 use kvorum_member::settings::seal_purpose;
-use kvorum_member::{RESTORED_RECORDS, SiteState};
+use kvorum_member::{SiteState, restored_records};
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_pki::seal::{self, ClusterKey};
 use kvorum_proto::AuditOperation;
@@ -29,11 +30,14 @@ const CA_NOT_RESTORED: &str = "the cluster CA and the stored secrets were not re
                                CA, and rejects certificates of the old one. To keep them, use `kvorum restore \
                                --recovery-key`, or --pki-dir with the pki directory of an old member";
 
-/// Returns the users, the CA and the settings of a snapshot file. Reads nothing else, so the file is not verified yet.
+/// Returns the users, the CA, the settings and the members of a snapshot file. Reads nothing else, so the file is not verified yet.
 pub(super) fn read_site_state(file: &Path) -> Result<SiteState, OfflineError> {
     let source = open(file)?;
     reject_database_copy(file)?;
     let tables = read_access(source, &file.display().to_string())?;
+
+    let mut state = SiteState::decode(&tables.native_rows);
+    state.members = ClusterMembership::initial(former_members(&state, &tables));
 
     let mut auth = AuthStore::default();
     for role in tables.roles {
@@ -45,7 +49,6 @@ pub(super) fn read_site_state(file: &Path) -> Result<SiteState, OfflineError> {
     auth.import_state(tables.auth_enabled, tables.auth_revision);
     auth.finish_restore();
 
-    let mut state = SiteState::decode(&tables.native_rows);
     state.auth = auth;
     Ok(state)
 }
@@ -99,10 +102,9 @@ pub(super) fn restore_site(
             .as_ref()
             .map(|key| key_record(key, cluster_key))
             .transpose()?;
-        let records = RESTORED_RECORDS.map(|name| state.console.record(name));
         writes.extend(ConsoleStore::initial_writes(
             settings.iter(),
-            records.into_iter().flatten().chain(&key_record),
+            restored_records(&state.console).chain(&key_record),
         ));
     }
     Ok(writes)

@@ -83,16 +83,14 @@ impl SnapshotSource<'_> {
             site: chosen.clone(),
             chosen,
             backups: None,
+            is_from_backups: false,
         };
 
         let mut warnings = Vec::new();
-        if let Some(mut latest) = self.read_backups(&sources.chosen, &mut warnings) {
-            let chosen = &sources.chosen;
-            let is_stale = latest.state.ca.lacks_lockout_of(&chosen.ca);
-            if is_stale || latest.state.auth.revision() < chosen.auth.revision() {
-                // The snapshot is newer than the backups, so only their revocations matter.
-                latest.state.auth = chosen.auth.clone();
-            } else if chosen.ca.lacks_lockout_of(&latest.state.ca) {
+        if let Some(latest) = self.read_backups(&sources.chosen, &mut warnings) {
+            // The thief has the keys of the snapshot's CA.
+            let (chosen, saved) = (&sources.chosen.ca, &latest.state.ca);
+            if chosen.lacks_lockout_of(saved) && !saved.lacks_lockout_of(chosen) {
                 sources.cluster_key = cluster_key(&latest.state, self.recovery_key, None)?;
                 sources.site = latest.state.clone();
                 warnings.push(

@@ -3,8 +3,8 @@
 //! A recovery does not wait for the backup target, and a reverted disk runs no command at all. So before a member saves its
 //! first state, it reads those that its cluster has neither written nor checked.
 //!
-//! Whoever has the backup key can write such a state. **A running cluster therefore takes no password from the backups. Unless it
-//! has a record of going back, it accepts only states that are proven to be its own.**
+//! Whoever has the backup key can write such a state. **A running cluster therefore takes no credential from the backups. Unless
+//! it has a record of going back, it accepts only states that are proven to be its own.**
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,11 +12,13 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use kvorum_core::MemberId;
-use kvorum_core::auth::{AuthInfo, AuthStore};
+use kvorum_core::auth::AuthInfo;
+use kvorum_core::membership::ClusterMembership;
 use kvorum_member::{MemberHandle, SiteState, StateRows};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{AuditEvent, command};
 use kvorum_trust::MemberCa as _;
+use kvorum_types::Timestamp;
 use tracing::{debug, warn};
 
 use super::BackupTask;
@@ -26,9 +28,8 @@ use super::history::History as _;
 use super::records::replicate;
 use super::state_proof::is_proven;
 use crate::access::{
-    AccessChange, CHECKED_RECORD, CheckedStates, WayBack, confirmed_by, describe_disabled,
-    describe_keys, describe_passwords, describe_users, disable_new_passwords, is_same_site, steps,
-    withhold, withhold_ended_in,
+    self, CHECKED_RECORD, CheckedStates, Later, Source, WayBack, confirmed_by, is_same_site,
+    reconcile, steps,
 };
 use crate::backup_target::TargetError;
 use crate::format::{DecryptionKeys, Entry, decode_rows};
@@ -59,7 +60,9 @@ struct Start {
 
 fn own_state(handle: &MemberHandle) -> SiteState {
     let (auth, ca) = (handle.auth().store(), handle.ca_state());
-    SiteState::of(&auth, &ca, &handle.console())
+    let mut state = SiteState::of(&auth, &ca, &handle.console());
+    state.members = ClusterMembership::initial(handle.members());
+    state
 }
 
 fn checked_states(handle: &MemberHandle) -> CheckedStates {
@@ -144,7 +147,12 @@ impl BackupTask {
                 let rows = rows.filter(|rows| is_trusted(rows, entry));
                 states.extend(rows.map(|rows| SiteState::decode(&rows)));
             }
-            withhold_missed(&self.handle, states, &start.way_back).await?;
+            withhold_missed(
+                &self.handle,
+                &in_order(states, &self.handle),
+                &start.way_back,
+            )
+            .await?;
         }
 
         let states = site.catalog.last_states();
@@ -212,37 +220,22 @@ impl BackupTask {
     }
 }
 
-/// Withholds what has ended in saved `states`, the most recent first, of which the cluster that took the `way_back` knows nothing.
-async fn withhold_missed(
-    handle: &MemberHandle,
-    mut states: Vec<SiteState>,
-    way_back: &WayBack,
-) -> Result<(), BackupError> {
-    // A state without this cluster's lockout comes from an old disk, or from the thief.
+/// Names the sources of saved `states`, which start with the most recent. A thief's state must not hide the cluster's own newest.
+fn in_order(states: Vec<SiteState>, handle: &MemberHandle) -> Vec<Later> {
     let own_ca = handle.ca_state();
-    states.retain(|state| !state.ca.lacks_lockout_of(&own_ca));
+    let newest = states
+        .iter()
+        .position(|state| !state.ca.lacks_lockout_of(&own_ca));
 
-    for (index, mut state) in states.into_iter().enumerate() {
-        disable_new_passwords(&mut state.auth, &way_back.auth);
-
-        let is_reinstated =
-            way_back.has_reinstated_users && state.auth.revision() < way_back.auth.revision();
-        if is_reinstated {
-            state
-                .ca
-                .reinstate_deleted_keys(|user| way_back.auth.user(user).is_some());
-        }
-
-        // As in a restore, the users are those of the most recent state. An abandoned timeline can have a higher revision.
-        let is_later =
-            index == 0 && state.auth.revision() > way_back.known_revision && !is_reinstated;
-        let remaining = |current: &AuthStore| {
-            let has_ca = own_ca.is_initialized();
-            is_later.then(|| withhold(current, &way_back.auth, &state.auth, has_ca))
-        };
-        adopt(handle, &state, remaining).await?;
-    }
-    Ok(())
+    let later = |(index, state)| Later {
+        state,
+        source: if Some(index) == newest {
+            Source::NewestBackup
+        } else {
+            Source::OlderBackup
+        },
+    };
+    states.into_iter().enumerate().map(later).collect()
 }
 
 /// Withholds what has ended in the files that this member's files have taken the place of, if a command has left their state.
@@ -253,21 +246,21 @@ pub(super) async fn withhold_left_state(handle: MemberHandle, data_dir: PathBuf)
         Err(error) if error.kind() == ErrorKind::NotFound => return,
         Err(error) => return warn!(%error, "failed to read the revocations of earlier files"),
     };
-    let state = SiteState::decode(&rows);
+    let later = [Later {
+        state: SiteState::decode(&rows),
+        source: Source::OldFiles {
+            is_superseded: false,
+        },
+    }];
 
     let attempt = async || -> Result<(), BackupError> {
         handle.ready().await;
         handle.read_barrier().await?;
         let own = own_state(&handle);
-        if !is_same_site(&own, &state) || state.ca.lacks_lockout_of(&own.ca) {
+        if !is_same_site(&own, &later[0].state) {
             return Ok(());
         }
-
-        let remaining = |current: &AuthStore| {
-            let is_later = state.auth.revision() > current.revision();
-            is_later.then(|| withhold_ended_in(current, &state))
-        };
-        adopt(&handle, &state, remaining).await
+        withhold_missed(&handle, &later, &WayBack::unrecorded(&own.auth)).await
     };
     let mut backoff = Backoff::default();
     while let Err(error) = attempt().await {
@@ -281,42 +274,38 @@ pub(super) async fn withhold_left_state(handle: MemberHandle, data_dir: PathBuf)
     }
 }
 
-/// Applies the revocations and the lockout of `later`, and changes the users to what `remaining` returns. Can be repeated after a
-/// failure.
-async fn adopt(
+/// Withholds what has ended in the `later` states, of which the cluster that took the `way_back` knows nothing, and repeats their
+/// lockout. Can be repeated after a failure.
+async fn withhold_missed(
     handle: &MemberHandle,
-    later: &SiteState,
-    remaining: impl Fn(&AuthStore) -> Option<AuthStore>,
+    later: &[Later],
+    way_back: &WayBack,
 ) -> Result<(), BackupError> {
     let caller = AuthInfo::internal();
-    let before = own_state(handle);
-    let members: BTreeSet<_> = handle
-        .members()
-        .iter()
-        .map(|member| MemberId(member.id))
-        .collect();
+    let own = own_state(handle);
+    let members = BTreeSet::from_iter(own.members.iter().map(|member| MemberId(member.id)));
+    let start = access::Start::running(&own, way_back, members.clone());
+    let outcome = reconcile(&start, later, Timestamp::now());
 
-    for change in before.ca.missed_revocations(&later.ca, &members) {
+    for change in own.ca.missed_revocations(&outcome.ca, &members) {
         let op = command::Op::Ca(Box::new(change));
         handle.propose(&caller, op).await?;
     }
-    let mut changes = describe_keys(&before.ca, &handle.ca_state());
 
-    let users = handle.auth().store();
-    if let Some(next) = remaining(&users) {
-        for step in steps(&users, &next) {
-            handle.auth().propose_change(&caller, step).await?;
-        }
-        changes.extend(describe_users(&users, &next));
-        changes.extend(describe_passwords(&users, &next));
-        changes.extend(describe_disabled(&users, &next));
+    // A revocation can delete a declared user, and an administrator may have made changes meanwhile.
+    let current = own_state(handle);
+    let start = access::Start::running(&current, way_back, members);
+    let users = reconcile(&start, later, Timestamp::now()).auth;
+    for step in steps(&current.auth, &users) {
+        handle.auth().propose_change(&caller, step).await?;
     }
 
-    for AccessChange { operation, text } in changes {
+    for change in outcome.withheld {
+        let text = change.to_string();
         warn!(access = text, "withheld access that had already ended");
         let event = AuditEvent {
             actor: ACTOR.to_owned(),
-            operation: operation.into(),
+            operation: change.operation.into(),
             result: "ok".to_owned(),
             detail: text,
             ..AuditEvent::default()
@@ -325,9 +314,11 @@ async fn adopt(
     }
 
     let own = own_state(handle);
-    if own.ca.lacks_lockout_of(&later.ca) && !own.ca.is_locking_out() {
-        let confirmed = confirmed_by(&later.ca, &own, handle.identity().member_id);
-        let lockout = later.ca.lockout();
+    let mut cas = later.iter().map(|later| &later.state.ca);
+    let locked = cas.find(|ca| own.ca.lacks_lockout_of(ca) && !ca.lacks_lockout_of(&own.ca));
+    if let Some(locked) = locked.filter(|_| !own.ca.is_locking_out()) {
+        let confirmed = confirmed_by(locked, &own, handle.identity().member_id);
+        let lockout = locked.lockout();
         let host = lockout.map_or("unknown", |lockout| &lockout.member_name);
         handle.ca().begin_lockout(ACTOR, host, confirmed).await?;
         warn!(host, "repeating a lockout that this cluster had missed");

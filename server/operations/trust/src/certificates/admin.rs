@@ -137,7 +137,9 @@ impl CaHandle<'_> {
                 return Ok(None);
             }
             CaChange::Revoke(Subject::Serial(serial)) => {
-                self.latest_state().await?.revoking_serial(&serial, by)
+                let ca_state = self.latest_state().await?;
+                validate::revocation(&ca_state, &self.handle.members(), &serial)?;
+                ca_state.revoking_serial(&serial, by)
             }
             CaChange::Unrevoke(Subject::Serial(serial)) => {
                 self.latest_state().await?.unrevoking_serial(&serial, by)?
@@ -191,6 +193,9 @@ impl CaHandle<'_> {
             (lifetime_s, _) => lifetime_s,
         };
         validate::token(&ca_state, &request, lifetime_s)?;
+        if request.role() == TokenRole::Admin {
+            self.check_new_administrator(&request.name)?;
+        }
         if request.member_id != 0
             && !self
                 .handle
@@ -307,6 +312,9 @@ impl CaHandle<'_> {
     ) -> Result<CertificateIssueResponse, CaRequestError> {
         let (keys, ca_state) = self.keys_and_state().await?;
         validate::user(&ca_state, &request.user)?;
+        if request.kind() == CertificateKind::Admin {
+            self.check_new_administrator(&request.user)?;
+        }
 
         // Whoever chooses a date for an administrator means the end of the access, which its holder must not move.
         let has_end = request.kind() == CertificateKind::Admin && request.ttl_s > 0;

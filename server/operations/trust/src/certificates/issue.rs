@@ -182,8 +182,10 @@ impl CaHandle<'_> {
         self,
         keys: &CaKeyStore,
         ca_state: &CaState,
-        order: ClientCertificateOrder,
+        mut order: ClientCertificateOrder,
     ) -> Result<CertificateChain, CaRequestError> {
+        order.key.uses_role = self.must_use_role(&order.key);
+
         // Use the same timestamp for both, so that the recorded lifetime is exact and does not drift across renewals.
         let now = self.handle.time().now;
         let (chain, op) = order.sign(keys, ca_state, now)?;

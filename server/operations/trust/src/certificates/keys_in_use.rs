@@ -22,8 +22,6 @@ const WARNING: Duration = DAY.saturating_mul(14);
 const SHORT_GRANT_MAX: Duration = DAY.saturating_mul(30);
 /// Maximum number of keys in the warning.
 const NAMED_MAX: usize = 5;
-/// Time after which a missing record is not just this member lagging behind.
-const RECORD_DELAY: Duration = Duration::from_secs(5);
 const REMEDY: &str = "Issue new files and restart the client. Before the end, and unless it was issued with --ttl, \
                       `kvorum app renew` or `kvorum admin renew` in its directory is enough. Revoke one that is no longer needed.";
 
@@ -34,10 +32,6 @@ pub(crate) struct OpenConnection(Arc<()>);
 /// Use of one key. Times are whole seconds.
 #[derive(Debug)]
 struct KeyUse {
-    /// User in the certificate of the first handshake.
-    user: String,
-    /// True once this member has seen the key's record.
-    was_recorded: bool,
     first_handshake: Timestamp,
     last_handshake: Timestamp,
     /// Last time at which a connection was open.
@@ -59,13 +53,7 @@ pub(crate) struct KeysInUse(Arc<Mutex<BTreeMap<[u8; 32], KeyUse>>>);
 
 impl KeysInUse {
     /// Records that a client has connected with this key.
-    pub(crate) fn connect(
-        &self,
-        key: [u8; 32],
-        user: &str,
-        address: IpAddr,
-        now: Timestamp,
-    ) -> OpenConnection {
+    pub(crate) fn connect(&self, key: [u8; 32], address: IpAddr, now: Timestamp) -> OpenConnection {
         let now = now.whole_second();
         let mut uses = self.0.lock();
         if uses.len() >= TRACKED_MAX && !uses.contains_key(&key) {
@@ -73,8 +61,6 @@ impl KeysInUse {
         }
 
         let used = uses.entry(key).or_insert_with(|| KeyUse {
-            user: user.to_owned(),
-            was_recorded: false,
             first_handshake: now,
             last_handshake: now,
             last_open: now,
@@ -112,49 +98,12 @@ impl KeysInUse {
         }
 
         let ending = in_use.iter().filter(|(key, _)| ends_soon(key, now));
-        let ending = list(ending.map(|(key, address)| {
+        list(ending.map(|(key, address)| {
             format!("{} at {address} ({})", key.user, describe_end(key, now))
         }))
         .map(|names| {
             format!("The access of these clients ends soon, or has ended: {names}. {REMEDY}")
-        });
-
-        let warnings = Vec::from_iter(
-            ending
-                .into_iter()
-                .chain(self.describe_unrecorded(ca_state, now)),
-        );
-        (!warnings.is_empty()).then(|| warnings.join(" "))
-    }
-
-    /// Describes the keys that are accepted only for the signature on their certificate. To record them would also
-    /// record a forgery, which a rotation could then no longer end.
-    fn describe_unrecorded(&self, ca_state: &CaState, now: Timestamp) -> Option<String> {
-        let mut uses = self.0.lock();
-        for (digest, used) in uses.iter_mut() {
-            // A lockout has dealt with all keys, and has its own list of tasks.
-            used.was_recorded = used.was_recorded
-                || ca_state.client_keys.contains_key(&digest[..])
-                || ca_state.declared_keys().any(|key| key.sha256 == digest[..])
-                || ca_state.lockout().is_some();
-        }
-
-        let unrecorded = uses.values().filter(|used| {
-            let has_new_files = |other: &KeyUse| {
-                other.was_recorded
-                    && other.user == used.user
-                    && other.first_handshake >= used.last_handshake
-            };
-            !used.was_recorded
-                && now.since(used.first_handshake) >= RECORD_DELAY
-                && (used.is_open() || !uses.values().any(has_new_files))
-        });
-        let names = list(unrecorded.map(|used| format!("{} at {}", used.user, used.address)))?;
-        Some(format!(
-            "The cluster has no record of the keys of these clients: {names}. They were issued after the state that was \
-             restored, or are forged. Give the clients that you know new files, and then run `kvorum ca rotate`, which \
-             ends the access of all such keys."
-        ))
+        })
     }
 
     /// Returns the keys in use with their last address, and evicts the others.
@@ -225,7 +174,7 @@ fn describe_end(key: &ClientKey, now: Timestamp) -> String {
 }
 
 /// Joins the first few names; `None` if there are none.
-fn list(mut all: impl Iterator<Item = String>) -> Option<String> {
+pub(super) fn list(mut all: impl Iterator<Item = String>) -> Option<String> {
     let mut names: Vec<String> = all.by_ref().take(NAMED_MAX).collect();
     let more = all.count();
     if more > 0 {
@@ -321,20 +270,6 @@ mod tests {
     }
 
     #[test]
-    fn names_a_key_without_a_record_until_it_is_replaced() {
-        let ca_state = state(&[("shop", 90 * DAY_S)]);
-        let keys = KeysInUse::default();
-        let warning = |after_s| keys.describe_unrecorded(&ca_state, after(after_s));
-
-        drop(keys.connect([9; 32], "shop", [10, 0, 0, 7].into(), NOW));
-        assert_eq!(warning(0), None, "the record may be on its way");
-        assert!(warning(60).is_some_and(|text| text.contains("shop at 10.0.0.7")));
-
-        drop(keys.connect([0; 32], "shop", [10, 0, 0, 7].into(), after(60)));
-        assert_eq!(warning(120), None);
-    }
-
-    #[test]
     fn warns_until_the_client_connects_with_its_new_key() {
         let ca_state = state(&[("shop", 7 * DAY_S), ("shop", 90 * DAY_S)]);
         let metric = GaugeVec::new(prometheus::Opts::new("end", "End."), &["user"]).expect("valid");
@@ -342,16 +277,16 @@ mod tests {
         let warning = |after_s| keys.report_expiry(&ca_state, after(after_s), &metric);
         assert_eq!(warning(0), None, "no client uses the key");
 
-        let old = keys.connect([0; 32], "shop", [10, 0, 0, 7].into(), NOW);
+        let old = keys.connect([0; 32], [10, 0, 0, 7].into(), NOW);
         let text = warning(2 * DAY_S).expect("the connection is open");
         assert!(text.contains("shop at 10.0.0.7 ("), "{text}");
 
-        let _new = keys.connect([1; 32], "shop", [10, 0, 0, 8].into(), after(2 * DAY_S));
+        let _new = keys.connect([1; 32], [10, 0, 0, 8].into(), after(2 * DAY_S));
         assert!(warning(2 * DAY_S).is_some(), "one host has the old key");
         drop(old);
         assert_eq!(warning(2 * DAY_S), None);
 
-        drop(keys.connect([0; 32], "shop", [10, 0, 0, 7].into(), after(3 * DAY_S)));
+        drop(keys.connect([0; 32], [10, 0, 0, 7].into(), after(3 * DAY_S)));
         assert!(warning(3 * DAY_S + 3600).is_some(), "a nightly job has it");
         assert_eq!(warning(4 * DAY_S), None);
     }

@@ -8,7 +8,6 @@ use rustls::ServerConfig;
 use tokio::sync::watch;
 
 use super::client_auth::ClientCertAuthenticator;
-use super::keys_in_use::KeysInUse;
 use super::options::{CaOptions, CertUse};
 use super::renewal::MemberCerts;
 
@@ -35,17 +34,14 @@ impl ListenerTlsConfigs {
         trust: Arc<TrustStore>,
         options: &CaOptions,
     ) -> Result<Self, PkiError> {
-        let (client, console, peer) = configs(certs, &trust, options)?;
         let trust = watch::Sender::new(trust);
+        let authenticator = ClientCertAuthenticator::new(trust.subscribe(), options.clock.clone());
+        let (client, console, peer) = configs(certs, &trust.borrow(), &authenticator, options)?;
         let listeners = Self {
             client: ReloadableTls::new(client),
             console: ReloadableTls::new(console),
             peer: PeerTls::default(),
-            authenticator: ClientCertAuthenticator {
-                trust: trust.subscribe(),
-                in_use: KeysInUse::default(),
-                clock: options.clock.clone(),
-            },
+            authenticator,
             trust,
             options: options.clone(),
         };
@@ -59,7 +55,7 @@ impl ListenerTlsConfigs {
         certs: &MemberCerts,
         trust: &Arc<TrustStore>,
     ) -> Result<(), PkiError> {
-        let (client, console, peer) = configs(certs, trust, &self.options)?;
+        let (client, console, peer) = configs(certs, trust, &self.authenticator, &self.options)?;
         self.client.send_replace(client);
         self.console.send_replace(console);
         self.peer.set(peer);
@@ -75,13 +71,14 @@ type Configs = (Arc<ServerConfig>, Arc<ServerConfig>, PeerTlsConfig);
 fn configs(
     certs: &MemberCerts,
     trust: &Arc<TrustStore>,
+    clients: &ClientCertAuthenticator,
     options: &CaOptions,
 ) -> Result<Configs, PkiError> {
     let node = certs.node();
     let mut client = tls::client_server_config(
         &options.tls_policy,
         node,
-        trust.clone(),
+        clients.handshake_check(),
         options.client_cert_auth,
         tls::CLIENT_PROTOCOLS,
     )?;
@@ -92,7 +89,7 @@ fn configs(
     let mut console = tls::console_server_config(
         &options.tls_policy,
         console,
-        Some(trust.clone()),
+        Some((trust, clients.handshake_check())),
         CONSOLE_PROTOCOLS,
     )?;
     for config in [&mut client, &mut console] {
@@ -102,7 +99,7 @@ fn configs(
     let peer = tls::peer_tls_configs(node, trust.clone())?;
     let join = certs
         .get(CertUse::Join)
-        .map(|bundle| tls::join_server_config(bundle, trust.clone()));
+        .map(|bundle| tls::join_server_config(bundle, trust, clients.renewal_check()));
     let peer = PeerTlsConfig {
         server: peer.server,
         join: join.transpose()?.map(Arc::new),

@@ -4,8 +4,8 @@
 //! rename, and the service needs no privileges. Renewal stops when the certificate is revoked and pauses while the key file
 //! is missing.
 //!
-//! The cluster can lose the record of a key in two ways. After a restore, the member records the key again. After a lockout
-//! it must not, because a thief may have the key, so it generates a new one.
+//! If a way back has only missed a key, the member records it again. If a lockout has rejected the key or a way back has withheld
+//! it, a thief may have it, so the member generates a new one.
 
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
@@ -25,6 +25,7 @@ use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{
     AuditEvent, ClientKey, KeyHost, KeyRenewal, LastRecord, ManagedCertificate,
 };
+use kvorum_storage::data_dir::PKI;
 use kvorum_telemetry::Condition;
 use kvorum_types::Timestamp;
 use prost::Message as _;
@@ -131,7 +132,7 @@ impl Managed {
                 serial: record.serial.clone(),
                 issued_unix_s: record.issued_unix_s,
                 access_epoch: ca_state.access_epoch(),
-                is_revoked: ca_state.is_key_revoked(record),
+                is_revoked: ca_state.is_key_revoked(record) && !ca_state.is_withheld(record),
             });
         }
         Ok(())
@@ -158,6 +159,7 @@ impl Managed {
     /// | Key file | Record in the cluster | Due |
     /// |---|---|---|
     /// | missing | any | nothing |
+    /// | present | withheld, unless a lockout is in progress | key |
     /// | present | revoked | nothing |
     /// | present | valid, but the certificate file is old, unreadable, or from before a revocation by date | certificate |
     /// | present | valid | nothing |
@@ -174,6 +176,9 @@ impl Managed {
         }
 
         let record = match self.record(ca_state)? {
+            Some(record) if ca_state.is_withheld(record) && !ca_state.is_locking_out() => {
+                return Ok(Due::Key);
+            }
             Some(record) if ca_state.is_key_revoked(record) => return Ok(Due::Nothing),
             Some(record) => record,
             None => return Ok(self.due_without_record(ca_state)),
@@ -233,7 +238,7 @@ impl Managed {
         );
         written.map_err(|error| {
             MemberCertError(format!(
-                "a lockout has rejected the key of {user}, and the member cannot replace it ({error}): delete that file \
+                "a lockout or a restore has rejected the key of {user}, and the member cannot replace it ({error}): delete that file \
                  and, unless the configuration declares the application, repeat the command that created it"
             ))
         })?;
@@ -269,16 +274,20 @@ pub(crate) fn is_recorded(ca_state: &CaState, csr_der: &[u8], user: &str) -> boo
     record.is_some_and(|key| key.user == user && !ca_state.is_key_revoked(key))
 }
 
-/// Copies the managed certificates from the `pki/` directory of this host's earlier member, in place of any for the same
-/// directory and user. Those that cannot be read are skipped, because that directory may be corrupt.
-pub(crate) fn inherit(old: &Path, files: &PkiDir) -> Result<(), MemberCertError> {
-    let Ok(old) = PkiDir::open(old) else {
+/// Copies the managed certificates from `old`, the files of this host's earlier member, to the one in `data_dir`, in place of any
+/// for the same directory and user. Those that cannot be read are skipped, because the old files may be corrupt.
+///
+/// # Errors
+/// Fails if `data_dir` cannot be written.
+pub fn inherit_managed(old: &Path, data_dir: &Path) -> Result<(), MemberCertError> {
+    let Ok(old) = PkiDir::open(&old.join(PKI)) else {
         return Ok(());
     };
 
     for prefix in [PREFIX, INHERITED_PREFIX] {
         for name in old.list(prefix).unwrap_or_default() {
             if let Ok(Some(content)) = old.read(&name) {
+                let files = PkiDir::create(&data_dir.join(PKI))?;
                 files.write(&name.replacen(prefix, INHERITED_PREFIX, 1), &content)?;
                 files.remove(&name.replacen(prefix, PREFIX, 1))?;
             }
@@ -287,13 +296,15 @@ pub(crate) fn inherit(old: &Path, files: &PkiDir) -> Result<(), MemberCertError>
     Ok(())
 }
 
-/// Continues the renewals of the inherited keys that this cluster knows. A renewal of any other key would grant the
+/// Takes over the inherited keys that this cluster accepts or has withheld. A renewal of any other key would grant the
 /// access that another site, or a revoked certificate, had.
 fn adopt_inherited(files: &PkiDir, ca_state: &CaState) -> Result<(), MemberCertError> {
     for name in files.list(INHERITED_PREFIX)? {
         let decoded = ManagedCertificate::decode(&files.read(&name)?.unwrap_or_default()[..]);
         let managed = Managed(decoded.unwrap_or_default());
-        if is_recorded(ca_state, &managed.0.csr_der, &managed.0.user) {
+        let record = managed.record(ca_state).ok().flatten();
+        let is_withheld = record.is_some_and(|key| ca_state.is_withheld(key));
+        if is_withheld || is_recorded(ca_state, &managed.0.csr_der, &managed.0.user) {
             managed.save(files)?;
         } else {
             let ManagedCertificate { user, dir, .. } = managed.0;
@@ -436,7 +447,7 @@ async fn renew(
                 operation: AuditOperation::CertificateIssued.into(),
                 result: "ok".to_owned(),
                 detail: format!(
-                    "for client {user} in {dir}, in place of a key that a lockout has rejected"
+                    "for client {user} in {dir}, in place of a key that a lockout or a restore has rejected"
                 ),
                 ..AuditEvent::default()
             };

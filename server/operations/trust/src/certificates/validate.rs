@@ -1,11 +1,13 @@
 //! CA request validation. Each error names the field and how to fix it.
 
+use kvorum_core::MemberId;
 use kvorum_core::ca::{CaState, TOKEN_LIFETIME_MAX_S};
-use kvorum_pki::check_subject_name;
+use kvorum_pki::{Serial, check_subject_name};
+use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::{TokenCreateRequest, TokenRole};
 use kvorum_types::shell_quote;
 
-use crate::key_store::CaRequestError;
+use crate::key_store::{CaRequestError, der};
 
 /// Checks the options of a new join token.
 pub(crate) fn token(
@@ -45,6 +47,44 @@ pub(crate) fn user(ca_state: &CaState, user: &str) -> Result<(), CaRequestError>
     } else {
         Ok(())
     }
+}
+
+/// Rejects a revocation that would leave the cluster without a quorum, because nothing could then undo it.
+pub(crate) fn revocation(
+    ca_state: &CaState,
+    members: &[Member],
+    serial: &[u8],
+) -> Result<(), CaRequestError> {
+    let issuer = ca_state.issuer().map(|issuer| der(&issuer.der));
+    let issuer = issuer.and_then(|issuer| Serial::from_certificate(&issuer).ok());
+    if issuer.is_some_and(|issuer| issuer.as_bytes() == serial) {
+        return Err(CaRequestError::Precondition(
+            "this is the issuing CA, without which no member could reach another; nothing was revoked. To replace it, run \
+             `kvorum ca rotate`"
+                .into(),
+        ));
+    }
+
+    let voters = Vec::from_iter(members.iter().filter(|member| !member.is_learner));
+    let serial_of = |member: &Member| {
+        let status = ca_state.member_statuses.get(&MemberId(member.id));
+        status.map_or(&[][..], |status| &status.serial[..])
+    };
+    let Some(voter) = voters.iter().find(|voter| serial_of(voter) == serial) else {
+        return Ok(());
+    };
+
+    let others = voters.iter().filter(|other| other.id != voter.id);
+    let remaining = others.filter(|other| !ca_state.is_serial_revoked(serial_of(other)));
+    if remaining.count() > voters.len() / 2 {
+        return Ok(());
+    }
+    Err(CaRequestError::Precondition(format!(
+        "this is the certificate of member {}, without which the cluster has no quorum; nothing was revoked. To give it a \
+         new key, run `kvorum ca rotate`. If its host was stolen, run `kvorum member remove {} --compromised` on another member",
+        voter.name,
+        shell_quote(&voter.name)
+    )))
 }
 
 fn user_revoked(user: &str) -> CaRequestError {

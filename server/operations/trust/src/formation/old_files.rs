@@ -78,7 +78,7 @@ impl OldFiles {
             data_loss::report_kept_writes(&data_dir, &old, loss);
         }
 
-        managed::inherit(&old.join(PKI), &PkiDir::create(&data_dir.join(PKI))?)?;
+        managed::inherit_managed(&old, &data_dir)?;
         install(&data_dir, key, accepted).map(drop)
     }
 }
@@ -126,7 +126,7 @@ pub fn reinstate(data_dir: &Path, source: &Path) -> Result<Option<PathBuf>, Join
 
     // The displaced member may have given applications keys that the reinstated one does not know.
     if let Some(displaced) = &displaced {
-        managed::inherit(&displaced.join(PKI), &PkiDir::create(&data_dir.join(PKI))?)?;
+        managed::inherit_managed(displaced, data_dir)?;
     }
     Ok(displaced)
 }

@@ -66,7 +66,7 @@ impl ExpiryReport {
         let in_use = &manager.listeners.authenticator.in_use;
         let expiring =
             || in_use.report_expiry(&member.ca_state(), member.time().now, &self.clients);
-        // To a member that is joining, cut off or behind, new keys look forged and renewed ones expired.
+        // To a member that is joining, cut off or behind, renewed keys look expired.
         if expiring().is_none() {
             checks.set(CLIENT_ACCESS_ENDS, None);
         } else if timeout(CONFIRM_TIMEOUT, member.read_barrier()).await == Ok(Ok(())) {

@@ -1,9 +1,11 @@
 //! This member's certificates, and the TLS configurations that follow from them and from the CA state.
 //!
-//! `reconciliation` keeps them current, `reports` tells the cluster about them, and `expiry` warns before they end.
+//! `reconciliation` keeps them current, `reports` tells the cluster about them, `expiry` warns before they end, and
+//! `findings` names the clients that need an administrator's decision.
 
 mod catch_up;
 mod expiry;
+mod findings;
 mod reconciliation;
 mod reports;
 
@@ -74,9 +76,9 @@ impl CertificateManager {
         let (join_sender, join_requests) = mpsc::channel(JOIN_QUEUE_LEN);
         handle.transport().serve_joins(join_sender);
         self.publish_validity(&handle);
+        self.listeners.authenticator.follow(handle.watch_ca_state());
 
-        // The files have neither revocations nor the keys of clients, and the first reconciliation waits for
-        // the cluster.
+        // The files have no revocations, and the first reconciliation waits for the cluster.
         let ca_state = handle.ca().state();
         if ca_state.trust_domain()[..] == self.keys.domain.0
             && let Err(error) = self.apply_tls_config(&ca_state)

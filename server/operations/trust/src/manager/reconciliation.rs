@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use super::CertificateManager;
 use super::catch_up::CatchUp;
 use super::expiry::ExpiryReport;
+use super::findings;
 use crate::certificates::renewal::ClusterView;
 use crate::certificates::rotation::Leader;
 use crate::handle::MemberCa as _;
@@ -56,7 +57,10 @@ impl Duty for Reconciliation {
         self.expiry
             .update(member, &self.manager, self.is_current)
             .await;
+        let sightings = &self.manager.listeners.authenticator.sightings;
+        let listed = findings::update(member, sightings).await;
         reconciled.map_err(|_| Failure::transient("the cluster has not responded in time"))??;
+        listed?;
 
         // The member's requests wait for the cluster key, so it must not stay away unnoticed.
         if self.is_current && member.awaits_cluster_key() {

@@ -5,9 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,17 +24,15 @@ use kvorum_proto::kvorumpb::{
 use kvorum_test_support::{Rng, TempDir, seeds};
 use kvorum_types::Timestamp;
 use prost::Message as _;
-use tokio::sync::watch;
 
 use crate::certificates::issue::ClientCertificateOrder;
 use crate::certificates::key_changes::{cluster_key_update, replaced_keys};
-use crate::certificates::keys_in_use::KeysInUse;
 use crate::certificates::managed::{Due, Managed, is_recorded};
 use crate::certificates::pki_dir::PkiDir;
 use crate::certificates::renewal::ClusterView;
 use crate::certificates::rotation::{Leader, at, start_op};
 use crate::key_store::{CaKeyStore, key_digest};
-use crate::{CaOptions, CertificateLifetimes, ClientCertAuthenticator, create_ca};
+use crate::{CaOptions, CertificateLifetimes, create_ca};
 
 const LIFETIME_S: i64 = 90 * 24 * 3600;
 /// The application that every box declares.
@@ -244,21 +240,16 @@ impl History {
 
     /// Checks every key as a listener does.
     fn check(&self) {
-        let (_sender, trust) = watch::channel(Arc::new(self.signer.trust_store(&self.ca)));
-        let listener = ClientCertAuthenticator {
-            trust,
-            in_use: KeysInUse::default(),
-            clock: WallClock::default(),
-        };
+        let trust = self.signer.trust_store(&self.ca);
+        let mut at_level_5 = self.ca.clone();
+        at_level_5.require_records();
 
         for (index, key) in self.keys.iter().enumerate() {
-            let client = listener.identify(&key.chain.certificates, Ipv4Addr::LOCALHOST.into());
-            let error = match client {
-                Ok(client) => client
-                    .revocation_error(&self.ca)
-                    .map(|error| error.to_string()),
-                Err(error) => Some(error.to_string()),
-            };
+            let admit = |ca| super::admit(&key.chain.certificates, ca, &trust, self.now);
+            let error = admit(&self.ca).err();
+
+            let is_listed = error.is_none() && self.record(index).is_some();
+            assert_eq!(admit(&at_level_5).is_ok(), is_listed, "key {index}");
 
             match key.expected {
                 _ if self.is_barred(key.user) => {

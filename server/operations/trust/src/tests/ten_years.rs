@@ -485,16 +485,17 @@ impl Simulation {
                 .get(CertUse::Admin)
                 .ok_or("no administrator")?
                 .chain;
-            trusted.verify_client(&app.certificates, self.now())?;
-            trusted.verify_client(&admin.certificates, self.now())?;
+            let admit = |chain: &CertificateChain, now| {
+                super::admit(&chain.certificates, &host.ca_state, &trusted, now)
+            };
+            admit(&app, self.now())?;
+            admit(admin, self.now())?;
 
             let [managed, copied] = &self.loaded_once[..] else {
                 unreachable!("set at the start");
             };
-            trusted.verify_client(&managed.certificates, self.now())?;
-            let is_accepted = trusted
-                .verify_client(&copied.certificates, self.now())
-                .is_ok();
+            admit(managed, self.now())?;
+            let is_accepted = admit(copied, self.now()).is_ok();
             if is_accepted != (self.now() <= copied.validity.not_after) {
                 return Err(
                     format!("host {index} ignores the end of the copied certificate").into(),
@@ -502,11 +503,7 @@ impl Simulation {
             }
 
             // Ignore validity periods, because a member's clock may show any time.
-            let is_accepted = |chain: &CertificateChain| {
-                trusted
-                    .verify_chain(&chain.certificates, CertificatePurpose::Client)
-                    .is_ok()
-            };
+            let is_accepted = |chain: &CertificateChain| admit(chain, Timestamp::MIN).is_ok();
             if self.rejected.iter().any(is_accepted) {
                 return Err(format!("host {index} accepts a revoked certificate").into());
             }

@@ -1,5 +1,6 @@
 //! The form that gives a colleague access: a user, a role for a prefix, and a generated password.
 
+use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
 use kvorum_admin_api::{GrantedAccess, OBSERVER_ROLE, Secret, UserChange, UsersResponse};
@@ -11,7 +12,7 @@ use super::passwords::Passwords;
 use super::prefixes::parse_prefix;
 use crate::api::ApiError;
 use crate::components::dialogs::confirm::SendChange;
-use crate::components::dialogs::confirm::form::{Form, FormField, FormValues};
+use crate::components::dialogs::confirm::form::{Form, FormField, FormOutcome, FormValues};
 
 const VIEWER: &str = "viewer";
 const EDITOR: &str = "editor";
@@ -26,8 +27,17 @@ const KINDS: [(&str, &str); 5] = [
     (CUSTOM, "Existing roles"),
 ];
 
+/// Issues a certificate for the observer of this name, and returns the outcome that offers its files.
+pub type IssueCertificate =
+    fn(String) -> Pin<Box<dyn Future<Output = Result<FormOutcome, ApiError>>>>;
+
 /// Returns the form that adds a user.
-pub fn form(store: &UsersResponse, send: SendChange<UserChange>, passwords: Passwords) -> Form {
+pub fn form(
+    store: &UsersResponse,
+    send: SendChange<UserChange>,
+    passwords: Passwords,
+    issue: IssueCertificate,
+) -> Form {
     let fields = vec![
         FormField::text("name", "Username")
             .hint("A client certificate with this name gets the same access."),
@@ -51,11 +61,13 @@ pub fn form(store: &UsersResponse, send: SendChange<UserChange>, passwords: Pass
         async move {
             let password = password?;
             let outcome = attempts.apply(changes(&store, &values, &password)?).await?;
-            Ok(if values.is_checked("certificate") {
-                outcome
-            } else {
-                (passwords.show)(values.get("name").trim().to_owned(), password)
-            })
+
+            let name = values.get("name").trim().to_owned();
+            match (values.is_checked("certificate"), values.get("kind")) {
+                (false, _) => Ok((passwords.show)(name, password)),
+                (true, OBSERVER) => issue(name).await,
+                (true, _) => Ok(outcome),
+            }
         }
     };
     let command = move |values: &FormValues| {

@@ -12,7 +12,7 @@ use crate::ctl::UNLISTED_SHORTCUTS;
 const FROM_ETCD: [&str; 6] = ["ctl", "get", "put", "del", "watch", "etcd"];
 
 /// Last words of the commands that do something, or print a file in a standard format. All others report something.
-const ACTIONS: &str = "add admit completions convert-to-etcd create crl delete-prefix demo dismiss download export finalize force-single import init \
+const ACTIONS: &str = "accept add admit completions convert-to-etcd create crl delete-prefix demo dismiss download export finalize force-single import init \
     join keygen man now promote reinstate rejoin relocate remove renew replace reset restore revoke rollback rotate save serve set set-aside set-groups setup \
     test unrevoke unset update upgrade version";
 

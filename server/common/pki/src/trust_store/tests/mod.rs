@@ -11,8 +11,6 @@ use crate::ca::tests::{
 };
 use crate::{CertificateSubject, KeyPair, RootCa, parse_identity};
 
-mod recorded_keys;
-
 fn rejection(
     trust_store: &TrustStore,
     chain: &[CertificateDer<'_>],
@@ -205,32 +203,14 @@ fn wrong_trust_domain_and_unknown_root_are_distinct_errors() {
 }
 
 #[test]
-fn only_client_expiry_depends_on_time() {
+fn chain_is_verified_without_its_dates() {
     let cluster = cluster_valid(Validity::from_now(NOW, 90 * DAY));
+    let validity = Validity::from_now(NOW, 400 * DAY);
+    let chain = cluster.issue(&client("alice"), validity).chain.certificates;
+
     let trust_store = cluster.trust_store();
-    let chain = cluster
-        .issue(&client("alice"), Validity::from_now(NOW, 400 * DAY))
-        .chain
-        .certificates;
-
-    for now in [
-        Timestamp::MIN,
-        Timestamp::EPOCH,
-        NOW - DAY,
-        NOW + 400 * DAY + SECOND / 2,
-    ] {
-        trust_store.verify_client(&chain, now).expect("accepted");
-    }
-
-    let expired = CertificateError::Expired {
-        time: unix_time(NOW + 400 * DAY + SECOND),
-        not_after: unix_time(NOW + 400 * DAY),
-    };
-
-    assert_eq!(
-        trust_store.verify_client(&chain, NOW + 400 * DAY + SECOND),
-        Err(expired)
-    );
+    let identity = trust_store.verify_chain(&chain, CertificatePurpose::Client);
+    assert_eq!(identity.expect("accepted").not_after, NOW + 400 * DAY);
 }
 
 #[test]
@@ -261,22 +241,12 @@ fn revoked_certificates_are_rejected_anywhere_in_the_chain() {
     trust_store.revoked_serials.insert(serial.clone());
     assert_eq!(
         rejection(&trust_store, &chain, CertificatePurpose::Client),
-        CertificateError::Revoked(serial.clone())
-    );
-
-    trust_store
-        .permanently_revoked_serials
-        .insert(serial.clone());
-    assert_eq!(
-        rejection(&trust_store, &chain, CertificatePurpose::Client),
-        CertificateError::IssuerRemoved(serial),
-        "must not suggest unrevoke"
+        CertificateError::Revoked(serial)
     );
 
     trust_store
         .verify_chain(&cluster.chain(&client("alice")), CertificatePurpose::Client)
         .expect("another certificate of the same user");
-    trust_store.permanently_revoked_serials.clear();
 
     let issuer_serial = Serial::from_certificate(&cluster.issuer.certificate).expect("a serial");
     trust_store.revoked_serials = BTreeSet::from([issuer_serial]);
@@ -285,15 +255,6 @@ fn revoked_certificates_are_rejected_anywhere_in_the_chain() {
         error.to_string().contains("issuing CA was revoked"),
         "{error}"
     );
-
-    trust_store.revoked_serials.clear();
-    trust_store.revoked_users.insert("alice".to_owned());
-    let error = rejection(&trust_store, &chain, CertificatePurpose::Client);
-    assert_eq!(error, CertificateError::UserRevoked("alice".to_owned()));
-
-    trust_store
-        .verify_chain(&cluster.chain(&client("bob")), CertificatePurpose::Client)
-        .expect("another user");
 }
 
 #[test]
@@ -317,11 +278,7 @@ fn rejection_messages_are_distinct() {
     ));
     assert_unique(rejection(&trust_store, &chain, CertificatePurpose::Peer));
     assert_unique(rejection(&trust_store, &chain, CertificatePurpose::Server));
-    assert_unique(
-        trust_store
-            .verify_client(&chain, NOW + 2 * DAY)
-            .expect_err("expired"),
-    );
+    assert_unique(CertificateError::expired(NOW + 2 * DAY, NOW + DAY));
     assert_unique(rejection(
         &trust_store,
         &vec![chain[0].clone(); CHAIN_MAX + 1],
@@ -337,9 +294,6 @@ fn rejection_messages_are_distinct() {
         &chain[1..],
         CertificatePurpose::Client,
     ));
-    trust_store.revoked_users.insert("alice".to_owned());
-    assert_unique(rejection(&trust_store, &chain, CertificatePurpose::Client));
-    trust_store.revoked_users.clear();
     trust_store
         .revoked_serials
         .insert(Serial::from_certificate(&chain[0]).expect("a serial"));

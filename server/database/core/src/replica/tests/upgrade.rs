@@ -2,8 +2,9 @@
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
-    Command, ForwardedRequest, ForwardedRequests, ProposalId, RaftEntry, RaftMessage, TestCommand,
-    command::Op, forwarded_request::Request, peer_message::Body,
+    Command, ConsoleOp, ForwardedRequest, ForwardedRequests, ProposalId, RaftEntry, RaftMessage,
+    RecordPut, TestCommand, command::Op, console_op, forwarded_request::Request,
+    peer_message::Body,
 };
 use prost::Message as _;
 use prost::encoding::bytes::encode as add_field;
@@ -12,6 +13,7 @@ use raft::eraftpb::MessageType;
 use super::super::peer_messages::message;
 use super::cluster::{Cluster, UPGRADE_WAIT_MS};
 use crate::auth::AuthInfo;
+use crate::ca::UNRECORDED_KEYS_RECORD;
 use crate::error::Error;
 use crate::feature_level::{FeatureLevel, Unsupported};
 use crate::replica::{ReplicaRequest, ReplicaResponse};
@@ -83,6 +85,33 @@ fn level_rises_after_waiting_period() {
     cluster.transfer(leader, MemberId(follower));
     cluster.ticks(WAIT_TICKS / 2);
     assert_eq!([1, 2, 3].map(|id| level(&cluster, id)), [3; 3]);
+    cluster.assert_equal();
+}
+
+#[test]
+fn level_5_waits_for_the_clients_without_a_record() {
+    let mut cluster = Cluster::at_level(&[1, 2, 3], 4);
+    let leader = cluster.elect();
+    let list = |cluster: &mut Cluster, expected_version, value: &'static str| {
+        let put = RecordPut {
+            name: UNRECORDED_KEYS_RECORD.to_owned(),
+            expected_version,
+            value: value.into(),
+        };
+        let change = ConsoleOp {
+            op: Some(console_op::Op::Record(put)),
+            ..ConsoleOp::default()
+        };
+        cluster.propose_as(&AuthInfo::internal(), leader, Op::Console(change.into()));
+        cluster.ticks(2 * WAIT_TICKS);
+    };
+
+    (1..=3).for_each(|id| cluster.install_build(id, 5));
+    list(&mut cluster, 0, "a client");
+    assert_eq!(level(&cluster, leader), 4);
+
+    list(&mut cluster, 1, "");
+    assert_eq!([1, 2, 3].map(|id| level(&cluster, id)), [5; 3]);
     cluster.assert_equal();
 }
 
