@@ -52,6 +52,19 @@ await check("sets up root over TLS", async () => {
   expect(cookie.name.startsWith("__Host-kvorum-") && cookie.secure && cookie.httpOnly, JSON.stringify(cookie));
 });
 
+await check("gives an observer without a password its certificate", async () => {
+  await page.goto(`${base}/users?add=1`);
+  await field("Username").fill("probe");
+  await dialog.getByLabel("Access", { exact: true }).selectOption("observer");
+  await dialog.getByLabel("Certificate only").check();
+  await dialog.getByRole("button", { name: "Add user" }).click();
+  await dialog.getByRole("link", { name: "Download probe.tar" }).waitFor();
+  const note = await capture("users-observer-certificate", false);
+  await button("Done").click();
+  await page.getByRole("row", { name: /^probe Observer Certificate/ }).waitFor();
+  return note;
+});
+
 await check("lists certificates", async () => {
   await page.goto(`${base}/certificates`);
   await heading("Certificates").waitFor();

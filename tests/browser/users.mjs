@@ -131,20 +131,19 @@ export async function checkUsers(browser, base, capture) {
     return note;
   });
 
-  await check("gives an observer without a password its certificate", async () => {
+  await check("adds an observer whose certificate comes from the operator's CA", async () => {
     await page.goto(`${base}/users?add=1`);
     await field("Username").fill("probe");
     await dialog.getByLabel("Access", { exact: true }).selectOption("observer");
     await dialog.getByLabel("Certificate only").check();
-    await dialog.getByRole("button", { name: "Add user" }).click();
-    await dialog.getByRole("link", { name: "Download probe.tar" }).waitFor();
-    const note = await capture("users-observer-certificate");
-    await button("Done").click();
-    await page.getByRole("row", { name: /^probe Observer Certificate/ }).waitFor();
+    await browser.expectingErrors(async () => {
+      await dialog.getByRole("button", { name: "Add user" }).click();
+      await dialog.waitFor({ state: "hidden" });
+    }, /409/);
+    await page.getByRole("row", { name: /^probe Observer/ }).waitFor();
     await chooseRowAction(page, "Delete", "probe");
     await confirm("Delete", "etcdctl user delete probe");
     await link("probe").waitFor({ state: "detached" });
-    return note;
   });
 
   await check("revokes a role, and deletes a user and a role", async () => {

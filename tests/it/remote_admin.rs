@@ -438,7 +438,6 @@ fn every_route_has_an_access_rule_on_every_listener() {
     member.wait_for_ca();
     let administrator = member.issue(&dir.path().join("boss"), "boss", &["--admin"]);
     let application = member.issue(&dir.path().join("app"), "app", &["--all-keys"]);
-    let revoked = member.issue(&dir.path().join("eve"), "eve", &["--admin"]);
     for line in [
         "user add root:root",
         "user grant-role root root",
@@ -449,6 +448,7 @@ fn every_route_has_an_access_rule_on_every_listener() {
     ] {
         member.run_ok(&line.split(' ').collect::<Vec<_>>());
     }
+    let revoked = member.issue(&dir.path().join("eve"), "eve", &["--admin"]);
 
     let url = member.console_url();
     let console = url

@@ -171,13 +171,13 @@ fn close_on_esc(section: Memo<Section>) {
     on_cleanup(move || dismiss.0.set(None));
 }
 
-/// Sends a change to the server.
 async fn issue_certificate(name: String) -> Result<FormOutcome, ApiError> {
     let request = ReissueCredentialsRequest { name, ttl_s: None };
     let issued = api::call(endpoints::ReissueCredentials, &request).await?;
     Ok(credentials::outcome(issued))
 }
 
+/// Sends a change to the server.
 fn send_change(change: UserChange) -> ChangeFuture {
     Box::pin(async move { api::call(endpoints::ChangeUsers, &change).await.map(drop) })
 }

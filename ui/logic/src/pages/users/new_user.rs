@@ -3,7 +3,9 @@
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
-use kvorum_admin_api::{GrantedAccess, OBSERVER_ROLE, Secret, UserChange, UsersResponse};
+use kvorum_admin_api::{
+    ErrorCode, GrantedAccess, OBSERVER_ROLE, Secret, UserChange, UsersResponse,
+};
 
 use super::attempts::Attempts;
 use super::changes::{ROOT, commands};
@@ -65,7 +67,11 @@ pub fn form(
             let name = values.get("name").trim().to_owned();
             match (values.is_checked("certificate"), values.get("kind")) {
                 (false, _) => Ok((passwords.show)(name, password)),
-                (true, OBSERVER) => issue(name).await,
+                (true, OBSERVER) => match issue(name).await {
+                    // The client port does not use the cluster CA, so the operator's CA issues the certificate.
+                    Err(error) if error.code == Some(ErrorCode::Conflict) => Ok(outcome),
+                    issued => issued,
+                },
                 (true, _) => Ok(outcome),
             }
         }
