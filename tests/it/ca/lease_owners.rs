@@ -11,6 +11,8 @@ use kvorum_tests::process::TestDir;
 use kvorum_tests::tls::Files;
 use kvorum_tests::until::until;
 
+use super::going_back::restore;
+
 fn run(member: &Member, files: &Files, line: &str) -> Result<String, String> {
     succeeded(&member.etcdctl(files, &Vec::from_iter(line.split(' '))))
 }
@@ -171,4 +173,32 @@ fn owner_keeps_its_lease_through_restores() {
 
         applications.assert_protected(&member.started(), &lease);
     }
+}
+
+#[test]
+fn restore_does_not_return_a_lease_in_a_withdrawn_prefix() {
+    let dir = TestDir::new("lease-withheld");
+    let keys = BackupKeys::new(&dir);
+    let mut member = Member::with_ca(&dir, "a")
+        .flag(keys.member_flag())
+        .started();
+    let prefixes = ["--prefix=/jobs/", "--prefix=/old/"];
+    let old = member.issue(&dir.path().join("old"), "old", &prefixes);
+    let [lost, kept] = ["/jobs/leader", "/old/leader"].map(|key| {
+        let lease = grant(&member, &old);
+        run(&member, &old, &format!("put {key} me --lease {lease}")).expect(key);
+        lease
+    });
+    member.run_ok(&["put", "/other", "x", "--lease", &kept]);
+
+    let file = dir.path().join("saved.db").display().to_string();
+    member.run_ok(&["snapshot", "save", &file]);
+    member.run_ok(&["app", "update", "old", "--prefix=/old/"]);
+    member.stop();
+    restore(&member, &["--from=saved.db", &keys.recovery_flag()]);
+    member.start();
+
+    let renew = |lease: &str| run(&member, &old, &format!("lease keep-alive --once {lease}"));
+    until(|| renew(&kept));
+    assert_denied(Denial::Permission, || renew(&lost));
 }

@@ -172,7 +172,9 @@ impl AuthStore {
             .is_some_and(|permissions| permissions.root)
     }
 
-    pub(crate) fn may_write(&self, user: &str, key: &[u8]) -> bool {
+    /// Returns `true` if the roles of `user` let it write `key`.
+    #[must_use]
+    pub fn may_write(&self, user: &str, key: &[u8]) -> bool {
         self.user_permissions(user)
             .is_some_and(|permissions| permissions.root || permissions.write.contains(key))
     }

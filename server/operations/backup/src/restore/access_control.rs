@@ -4,6 +4,7 @@
 
 use std::path::Path;
 
+use kvorum_core::auth::AuthStore;
 use kvorum_core::backend::MetadataWrite;
 use kvorum_member::{SITE_RECORD, SiteState};
 use kvorum_pki::seal::ClusterKey;
@@ -54,6 +55,8 @@ pub(super) struct AccessSources {
 #[derive(Clone, Debug)]
 pub struct RestoredAccess {
     pub(super) site: SiteState,
+    /// The users at the restore point, before anything is withheld.
+    pub(super) chosen_users: AuthStore,
     pub(super) cluster_key: Option<ClusterKey>,
     /// Rows that record the restore for the backup service.
     pub(super) record_writes: Vec<MetadataWrite>,
@@ -79,6 +82,7 @@ impl RestoredAccess {
         let old_files = OldFiles::of_site(options.data_dir, None, &site, &mut warnings);
         let mut access = Self {
             site,
+            chosen_users: chosen.auth.clone(),
             cluster_key,
             record_writes: Vec::new(),
             saved_revision: backups.as_ref().map_or(0, |backups| backups.revision),

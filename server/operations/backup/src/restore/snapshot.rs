@@ -325,6 +325,7 @@ impl RestoreJob {
         // Members that are restored separately, as with etcdutl, must get the same state, and an event has a time.
         if let Some(site) = &options.site {
             job.auth = site.access.site.auth.clone();
+            job.disown_leases(&site.access.chosen_users);
             writes.extend(site.access.record_writes.clone());
 
             let restored = summary.revision;
@@ -412,6 +413,24 @@ impl RestoreJob {
             .chain(known.later)
             .chain(known.live);
         self.leases = kept.map(|lease| (lease.0, full_lease(lease))).collect();
+    }
+
+    /// Takes a lease from its owner if the restore withholds that user, or its permission to write one of the lease's keys.
+    fn disown_leases(&mut self, chosen: &AuthStore) {
+        for (key, id) in &self.leased_keys {
+            if let Some(lease) = self.leases.get_mut(id)
+                && chosen.may_write(&lease.owner, key)
+                && !self.auth.may_write(&lease.owner, key)
+            {
+                lease.owner.clear();
+            }
+        }
+
+        for lease in self.leases.values_mut() {
+            if chosen.user(&lease.owner).is_some() && self.auth.user(&lease.owner).is_none() {
+                lease.owner.clear();
+            }
+        }
     }
 
     fn add_changes(
