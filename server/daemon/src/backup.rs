@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use kvorum_backup::{AllowedPaths, HostConfig, RestoreOptions};
+use kvorum_backup::{AllowedPaths, HostConfig, RestoreOptions, S3Environment};
 
 use crate::config::HostSettings;
 use crate::startup::transport;
@@ -17,7 +17,7 @@ pub(crate) fn host_config(settings: &HostSettings) -> HostConfig {
             roots: settings.backup_allowed_paths.clone(),
             data_dir: settings.data_dir.clone(),
         },
-        has_s3_environment: HostConfig::is_s3_in_environment(),
+        s3_environment: S3Environment::current(),
         key_file: settings.backup.key_file.clone(),
     }
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use kvorum_tests::cli::{Host, output, succeeded, text};
 use kvorum_tests::member::Member;
-use kvorum_tests::process::TestDir;
+use kvorum_tests::process::{TestDir, write_private};
 use kvorum_tests::s3_server::{S3Server, error};
 use kvorum_tests::until::until;
 
@@ -175,4 +175,40 @@ fn restore_ignores_foreign_files_but_reports_unreadable_and_forged_ones() {
     for part in ["warning: failed to read", "site-1:", forged.as_str()] {
         assert!(printed.contains(part), "{part}: {printed}");
     }
+}
+
+#[test]
+fn unrelated_access_key_does_not_replace_the_configured_endpoint() {
+    let (dir, server) = (TestDir::new("unrelated-key"), S3Server::start());
+    // The dead proxy keeps a request for Amazon on this host.
+    let wrapper = [
+        "env",
+        "AWS_ACCESS_KEY_ID=unrelated",
+        "AWS_SECRET_ACCESS_KEY=unrelated",
+        "HTTPS_PROXY=http://127.0.0.1:1",
+    ];
+    let member = Member::with_ca(&dir, "a")
+        .under(wrapper.map(str::to_owned))
+        .started();
+    member.wait_for_ca();
+
+    let [(_, endpoint), ..] = server.environment();
+    let secret = dir.path().join("secret");
+    write_private(&secret, b"secret");
+    member.run_ok(&[
+        "config",
+        "set",
+        &format!("backup-s3-endpoint={endpoint}"),
+        "backup-s3-access-key=configured",
+        &format!("--from-file=backup-s3-secret-key={}", secret.display()),
+    ]);
+    server.intercept(|request| {
+        let is_configured = request.headers["authorization"].contains("=configured/");
+        (!is_configured).then(|| error(403, "InvalidAccessKeyId", ""))
+    });
+
+    set_up(&member, BUCKET);
+    server.intercept(|_| None);
+    succeeded(&output(drill(&dir, BUCKET).envs(server.environment())))
+        .expect("the bucket has the backup");
 }

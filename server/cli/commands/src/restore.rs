@@ -8,8 +8,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, value_parser};
 use kvorum_admin_api::format::plural;
 use kvorum_backup::{
-    AccessOptions, HostConfig, PreparedRestore, RestoreContents, RestoreOptions, RestorePoint,
-    RestoreStep, RestoredAccess, RestoredMember, SiteOptions, SnapshotSource, TimelineId,
+    AccessOptions, PreparedRestore, RestoreContents, RestoreOptions, RestorePoint, RestoreStep,
+    RestoredAccess, RestoredMember, S3Environment, SiteOptions, SnapshotSource, TimelineId,
     check_empty, restore_snapshot_file,
 };
 use kvorum_core::formation::HostList;
@@ -315,7 +315,7 @@ impl RestoreArgs {
             recovery_key,
             pki_dir: self.pki_dir.as_deref(),
             backup_target: settings.backup.target.as_deref(),
-            has_s3_environment: HostConfig::is_s3_in_environment(),
+            has_s3_environment: S3Environment::current() != S3Environment::None,
         }
     }
 

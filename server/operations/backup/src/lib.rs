@@ -53,6 +53,6 @@ pub use restore::{
 };
 pub use service::{
     BackupConfig, BackupError, BackupService, Backups, CheckError, HostConfig, InvalidSetting,
-    ReadPeerSpool, SpoolPart, read_spool,
+    ReadPeerSpool, S3Environment, SpoolPart, read_spool,
 };
 pub use site::{Site, find_backups};

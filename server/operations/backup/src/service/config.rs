@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kvorum_member::settings::SettingsView;
 use kvorum_pki::recovery_key::BackupKey;
-use kvorum_settings::BACKUP_TARGET;
+use kvorum_settings::{BACKUP_S3_ENDPOINT, BACKUP_TARGET};
 
 use crate::backup_target::{AllowedPaths, S3Config, TargetConfig};
 
@@ -40,33 +40,44 @@ impl BackupConfig {
     }
 }
 
+/// What the `AWS_*` variables say about the connection to S3.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum S3Environment {
+    #[default]
+    None,
+    /// An access key, and no endpoint.
+    AccessKey,
+    Endpoint,
+}
+
+impl S3Environment {
+    /// Reads the variables of this process.
+    #[must_use]
+    pub fn current() -> Self {
+        let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+        let endpoints = ["AWS_ENDPOINT", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"];
+
+        if endpoints.into_iter().any(is_set) {
+            Self::Endpoint
+        } else if is_set("AWS_ACCESS_KEY_ID") {
+            Self::AccessKey
+        } else {
+            Self::None
+        }
+    }
+}
+
 /// The part of the configuration that only the host can change.
 #[derive(Clone, Debug, Default)]
 pub struct HostConfig {
     /// Where the cluster settings may place backups, and the data directory.
     pub allowed_paths: AllowedPaths,
-    /// Whether the environment has S3 credentials or an endpoint; see [`Self::S3_VARIABLES`].
-    pub has_s3_environment: bool,
+    pub s3_environment: S3Environment,
     /// Value of `backup-key-file`.
     pub key_file: Option<PathBuf>,
 }
 
 impl HostConfig {
-    /// Environment variables that define the S3 connection.
-    pub const S3_VARIABLES: [&str; 4] = [
-        "AWS_ACCESS_KEY_ID",
-        "AWS_ENDPOINT",
-        "AWS_ENDPOINT_URL",
-        "AWS_ENDPOINT_URL_S3",
-    ];
-
-    /// Returns `true` if this process has one of the [`S3_VARIABLES`](Self::S3_VARIABLES).
-    #[must_use]
-    pub fn is_s3_in_environment() -> bool {
-        let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-        Self::S3_VARIABLES.iter().any(is_set)
-    }
-
     /// Returns the member's data directory.
     #[must_use]
     pub fn data_dir(&self) -> &Path {
@@ -74,9 +85,15 @@ impl HostConfig {
     }
 
     /// Returns `true` if the S3 connection comes from the host. The `backup-s3-*` settings are then ignored as a whole,
-    /// so that credentials from one source are never sent to the endpoint from the other.
+    /// so that credentials from one source are never sent to the endpoint from the other. A host without an endpoint would
+    /// turn to Amazon, so it gives way to a configured one.
     #[must_use]
     pub fn defines_s3(&self, view: &SettingsView) -> bool {
-        self.has_s3_environment || view.is_local(BACKUP_TARGET)
+        match self.s3_environment {
+            S3Environment::Endpoint => true,
+            _ if view.get(BACKUP_S3_ENDPOINT).is_some() => false,
+            S3Environment::AccessKey => true,
+            S3Environment::None => view.is_local(BACKUP_TARGET),
+        }
     }
 }

@@ -62,7 +62,7 @@ use crate::catalog::CatalogSummary;
 use crate::format::{BackupFile, Entry, undated_row};
 use archive::Archive;
 use backoff::Backoff;
-pub use config::{BackupConfig, HostConfig};
+pub use config::{BackupConfig, HostConfig, S3Environment};
 pub use error::BackupError;
 pub use handle::{BackupService, CheckError};
 use history::History as _;

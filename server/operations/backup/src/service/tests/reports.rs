@@ -39,7 +39,7 @@ impl Host {
                 roots: Vec::new(),
                 data_dir,
             },
-            has_s3_environment: false,
+            s3_environment: crate::S3Environment::None,
             key_file: Some(key_file),
         });
         let config = BackupConfig {
