@@ -18,7 +18,7 @@ backup-target = {{ quote . }}
 {{- /* The fields that the pods of the members and of a restore share. */}}
 {{- define "kvorum.pod" -}}
 automountServiceAccountToken: false
-# Otherwise a service can add KVORUM_* variables, which kvorum would read as settings.
+# Otherwise a service can add KVORUM_* variables, which kvorum would warn about.
 enableServiceLinks: false
 securityContext:
   runAsNonRoot: true

@@ -82,7 +82,9 @@ fn invalid_settings_exit_with_2() {
     }
 
     let mut command = kvorum(&["--name", "a"]);
-    command.env("KVORUM_NAME", "b").env("KVORUM_NMAE", "c");
+    command
+        .env("KVORUM_NAME", "b")
+        .env("KVORUM_LOG_LEVLE", "info");
     let (code, text) = run(command);
     assert_eq!(code, Some(2), "{text}");
     assert!(
@@ -91,7 +93,7 @@ fn invalid_settings_exit_with_2() {
     );
 
     assert!(
-        text.contains("unknown variable KVORUM_NMAE; did you mean KVORUM_NAME?"),
+        text.contains("unknown variable KVORUM_LOG_LEVLE; did you mean KVORUM_LOG_LEVEL?"),
         "{text}"
     );
 }

@@ -359,7 +359,7 @@ mod tests {
                 dir.write("kvorum.toml", &format!("{valid}{last}")),
             )];
             let mut parser =
-                ConfigParser::new(merge(flags, std::iter::empty()).expect("is TOML"), None);
+                ConfigParser::new(merge(flags, std::iter::empty()).expect("is TOML").0, None);
             applications(&mut parser, None);
 
             let error = parser.problems[0].to_string();

@@ -32,6 +32,7 @@ mod saved_name;
 pub mod service;
 mod settings;
 mod sources;
+mod spelling;
 mod takeover;
 #[cfg(test)]
 mod tests;
@@ -86,7 +87,7 @@ fn read_selecting(
     selection: Selection,
 ) -> Result<HostSettings, Vec<ConfigError>> {
     let environment: Vec<_> = environment.collect();
-    let mut merged = sources::merge(flags, environment.iter().cloned())?;
+    let (mut merged, ignored) = sources::merge(flags, environment.iter().cloned())?;
     if let Some(given) = merged.get_mut(DATA_DIR) {
         given.value = member_data_dir(Path::new(&given.value))
             .display()
@@ -99,7 +100,10 @@ fn read_selecting(
 
     let mut problems = certificates::key_file_mode::find_problems(&merged);
     match complete(merged, None) {
-        Ok(config) if problems.is_empty() => Ok(config),
+        Ok(mut config) if problems.is_empty() => {
+            config.warnings.extend(ignored);
+            Ok(config)
+        }
         Ok(_) => Err(problems),
         Err(others) => {
             problems.extend(others);

@@ -87,7 +87,7 @@ pub fn data_dir() -> PathBuf {
 /// Unlike [`read`](super::read), this opens no other file, so root can call it for an unprivileged member.
 pub fn applications(file: &str) -> Vec<DeclaredApplication> {
     let flags = vec![(CONFIG.name, file.to_owned())];
-    let Ok(merged) = sources::merge(flags, std::iter::empty()) else {
+    let Ok((merged, _)) = sources::merge(flags, std::iter::empty()) else {
         return Vec::new();
     };
 

@@ -2,15 +2,19 @@
 //! an error.
 
 use std::collections::BTreeMap;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use kvorum_pki::text_file;
-use kvorum_settings::{self as catalog, CONFIG, SettingDefinition, VARIABLE_PREFIX, host_settings};
+use kvorum_settings::{self as catalog, CONFIG, VARIABLE_PREFIX, host_settings};
 use toml::de::{DeTable, DeValue};
 
 use super::error::{ConfigError, quote_setting, quote_value};
+use super::spelling::closest;
+
+/// An unknown variable counts as a misspelled setting with up to one typo for this many letters.
+const LETTERS_PER_TYPO: usize = 4;
 
 /// Set by `cargo xtask run`, whose welcome message shows the console's setup link also in a pipe. It is not a setting.
 pub(crate) const SHOW_LINK_VARIABLE: &str = "KVORUM_SHOW_SETUP_LINK";
@@ -60,11 +64,11 @@ pub(super) const TABLES: [&str; 3] = [APPLICATIONS, NOTIFICATIONS, USERS];
 /// Values of all sources, one per setting.
 pub(crate) type MergedConfig = BTreeMap<&'static str, RawValue>;
 
-/// Merges all sources. Reports all problems, not only the first.
+/// Merges all sources, and returns a warning about ignored variables. Reports all problems, not only the first.
 pub(crate) fn merge(
     flags: super::Flags,
     environment: impl Iterator<Item = (OsString, OsString)>,
-) -> Result<MergedConfig, Vec<ConfigError>> {
+) -> Result<(MergedConfig, Option<String>), Vec<ConfigError>> {
     let mut merged = Collected::default();
     for (name, value) in flags {
         merged.add(
@@ -76,8 +80,8 @@ pub(crate) fn merge(
         );
     }
 
-    merged.add_environment(environment);
-    merged.finish()
+    let ignored = merged.add_environment(environment);
+    Ok((merged.finish()?, ignored))
 }
 
 /// Values collected so far, with the problems found.
@@ -88,19 +92,57 @@ pub(super) struct Collected {
 }
 
 impl Collected {
-    /// Adds the `KVORUM_…` variables, then the configuration file if one is specified.
+    /// Adds the `KVORUM_…` variables, then the configuration file if one is specified. Returns a warning about the
+    /// variables that are ignored.
     pub(super) fn add_environment(
         &mut self,
         environment: impl Iterator<Item = (OsString, OsString)>,
-    ) {
+    ) -> Option<String> {
+        let mut unknown = Vec::new();
         for (name, value) in environment {
-            if let Ok(name) = name.into_string() {
-                self.add_variable(name, value);
+            let Ok(variable) = name.into_string() else {
+                continue;
+            };
+
+            let mut settings = host_settings().chain([&CONFIG]);
+            if let Some(setting) = settings.find(|setting| setting.variable() == variable) {
+                self.add_variable(setting.name, variable, value);
+            } else if variable.starts_with(VARIABLE_PREFIX) && !is_own_variable(&variable) {
+                unknown.push(variable);
             }
         }
-        if let Some(file) = self.values.remove(CONFIG.name) {
+
+        if let Some(file) = self.values.get(CONFIG.name).cloned() {
             self.add_file(Path::new(&file.value), &file.source);
         }
+
+        unknown.retain(|variable| !self.reject_misspelled(variable));
+        self.values.remove(CONFIG.name);
+
+        (!unknown.is_empty())
+            .then(|| format!("unknown variables have no effect: {}", unknown.join(", ")))
+    }
+
+    /// Rejects a variable whose name is close to that of a setting that is unset. Images and Kubernetes set many others,
+    /// such as `KVORUM_VERSION` or `KVORUM_SERVICE_HOST`.
+    fn reject_misspelled(&mut self, variable: &str) -> bool {
+        let settings = || host_settings().chain([&CONFIG]);
+        let typed = variable.trim_start_matches(VARIABLE_PREFIX);
+        let meant = closest(
+            typed,
+            settings().map(|setting| setting.name),
+            LETTERS_PER_TYPO,
+        )
+        .filter(|name| self.get(name).is_none());
+        let Some(meant) = settings().find(|setting| Some(setting.name) == meant) else {
+            return false;
+        };
+
+        self.problems.push(ConfigError::new(format!(
+            "unknown variable {variable}; did you mean {}?",
+            meant.variable()
+        )));
+        true
     }
 
     /// Returns the value of a setting, if a source has set it.
@@ -136,37 +178,17 @@ impl Collected {
         }
     }
 
-    fn add_variable(&mut self, variable: String, value: OsString) {
-        if !variable.starts_with(VARIABLE_PREFIX) || is_unrelated_variable(&variable, &value) {
-            return;
-        }
-        let Ok(value) = value.into_string() else {
-            self.problems.push(ConfigError::new(format!(
-                "variable {variable}: is not valid UTF-8"
-            )));
-            return;
-        };
-
-        let known = host_settings()
-            .chain([&CONFIG])
-            .find(|key| key.variable() == variable);
-        match known {
+    fn add_variable(&mut self, name: &'static str, variable: String, value: OsString) {
+        match value.into_string() {
             // Shells and unit files use an empty variable for "not set".
-            Some(_) if value.is_empty() => {}
-            Some(key) => self.add(
-                key.name,
-                RawValue {
-                    value,
-                    source: ConfigSource::Variable(variable),
-                },
-            ),
-            None => {
-                let names: Vec<String> = host_settings().map(SettingDefinition::variable).collect();
-                let hint = did_you_mean(&variable, names.iter().map(String::as_str));
-                self.problems.push(ConfigError::new(format!(
-                    "unknown variable {variable}{hint}"
-                )));
+            Ok(value) if value.is_empty() => {}
+            Ok(value) => {
+                let source = ConfigSource::Variable(variable);
+                self.add(name, RawValue { value, source });
             }
+            Err(_) => self.problems.push(ConfigError::new(format!(
+                "variable {variable}: is not valid UTF-8"
+            ))),
         }
     }
 
@@ -242,37 +264,13 @@ pub const CLIENT_VARIABLES: [&str; 7] = [
     "KVORUM_PASSWORD",
 ];
 
-/// Returns `true` for `KVORUM_…` variables that are not settings: those of the commands, of Kubernetes, and of tests.
-fn is_unrelated_variable(variable: &str, value: &OsStr) -> bool {
+/// Returns `true` for the variables of kvorum's commands and tests, which are no settings.
+fn is_own_variable(variable: &str) -> bool {
     CLIENT_VARIABLES.contains(&variable)
         || variable == SHOW_LINK_VARIABLE
         // Set for the commands of a file exporter.
         || variable == "KVORUM_DIR"
         || variable.starts_with("KVORUM_TEST_")
-        || is_service_link(variable, &value.to_string_lossy())
-}
-
-/// Returns `true` for a variable that Kubernetes gives every pod for each Service of its namespace. It starts with the name of
-/// the Service, such as `kvorum-console`, so only the rest can identify it.
-fn is_service_link(variable: &str, value: &str) -> bool {
-    const PROTOCOLS: [&str; 3] = ["TCP", "UDP", "SCTP"];
-    let is_protocol = |word: &str| PROTOCOLS.contains(&&*word.to_ascii_uppercase());
-
-    match Vec::from_iter(variable.split('_'))[..] {
-        [.., "SERVICE", "HOST" | "PORT"] => true,
-        [.., "PORT", number, protocol]
-        | [.., "PORT", number, protocol, "PROTO" | "PORT" | "ADDR"]
-            if number.parse::<u16>().is_ok() && is_protocol(protocol) =>
-        {
-            true
-        }
-        // The name of a port follows.
-        _ if variable.contains("_SERVICE_PORT_") => true,
-        [.., "PORT"] => value
-            .split_once("://")
-            .is_some_and(|(scheme, _)| is_protocol(scheme)),
-        _ => false,
-    }
 }
 
 /// Suggests the known name closest to a mistyped one; empty if none is close enough.

@@ -63,9 +63,10 @@ pub fn read(
     }
 
     translation.add_traces();
-    translation
+    let ignored = translation
         .collected
         .add_environment(environment.into_iter());
+    translation.warnings.extend(ignored);
     add_defaults(&mut translation.collected);
 
     let Translation {
@@ -320,7 +321,10 @@ impl Translation {
                 }
                 (None, _) => {
                     let value = value.to_string_lossy();
-                    let is_restriction = self.is_lost_restriction(setting, &value, &source);
+                    let is_in_effect = restrictions::resembled_by(setting)
+                        .is_some_and(|name| self.is_restricted_by(name, &source));
+                    let is_restriction =
+                        !is_in_effect && self.is_lost_restriction(setting, &value, &source);
                     self.add_unknown(&source.to_string(), is_restriction);
                 }
             }
@@ -360,6 +364,22 @@ impl Translation {
             && !restrictions::is_implied(name, &self.collected)
     }
 
+    /// Returns `true` if the restriction of this name is in effect.
+    fn is_restricted_by(&self, name: &str, source: &ConfigSource) -> bool {
+        let is_set = flags::find(name).is_some_and(|flag| {
+            let value = self.value_of(flag);
+            value.is_some_and(|value| restrictions::is_set_by(flag, value, source))
+        });
+        is_set || restrictions::is_implied(name, &self.collected)
+    }
+
+    fn value_of(&self, flag: &EtcdFlag) -> Option<&str> {
+        match flag.effect {
+            Effect::Is(name) => self.collected.get(name),
+            _ => self.etcd_only.get(flag.name).map(String::as_str),
+        }
+    }
+
     fn add_unknown(&mut self, setting: &str, is_restriction: bool) {
         if is_restriction {
             let reason = "correct its name or place, or remove it";
@@ -383,10 +403,7 @@ impl Translation {
         });
 
         for (flag, value, source) in given.chain(variables) {
-            let in_file = match flag.effect {
-                Effect::Is(name) => self.collected.get(name),
-                _ => self.etcd_only.get(flag.name).map(String::as_str),
-            };
+            let in_file = self.value_of(flag);
             let converted = values::convert(flag, &value, &source).ok().flatten();
             let is_repeated = in_file.is_some() && in_file == converted.as_deref();
             let is_enforced = is_repeated || restrictions::is_implied(flag.name, &self.collected);

@@ -9,6 +9,7 @@ use super::flags::{self, EtcdFlag};
 use super::values::switch;
 use crate::config::error::ConfigError;
 use crate::config::sources::{Collected, ConfigSource};
+use crate::config::spelling::{closest, letters};
 
 /// Flags without which a member accepts more.
 const FLAGS: [&str; 14] = [
@@ -54,14 +55,15 @@ pub(super) fn is_set_by(flag: &EtcdFlag, value: &str, source: &ConfigSource) -> 
     is_flag(flag.name) && value != flag.default && is_on(value, source)
 }
 
+/// Returns the restriction whose name is close to this one.
+pub(super) fn resembled_by(name: &str) -> Option<&'static str> {
+    closest(name, FLAGS.into_iter().chain(OTHER_NAMES), LETTERS_PER_TYPO)
+}
+
 /// Returns `true` if an unknown setting may be a restriction that is misspelled or misplaced. The parts of a nested
 /// name are separated by dots.
 pub(super) fn may_be_meant_by(name: &str, value: &str, source: &ConfigSource) -> bool {
-    let is_similar = |part: &str| {
-        let part = letters(part);
-        let mut known = FLAGS.into_iter().chain(OTHER_NAMES).map(letters);
-        known.any(|known| strsim::osa_distance(&part, &known) <= known.len() / LETTERS_PER_TYPO)
-    };
+    let is_similar = |part: &str| resembled_by(part).is_some();
 
     let key = name.rsplit('.').next().unwrap_or_default();
     let is_other_flag = flags::find(key).is_some_and(|flag| !is_flag(flag.name));
@@ -91,11 +93,6 @@ pub(super) fn ignored(settings: &str, reason: &str) -> ConfigError {
     ConfigError::new(format!(
         "{settings}: would have no effect, and leave the member more open than configured: {reason}"
     ))
-}
-
-fn letters(name: &str) -> String {
-    name.to_ascii_lowercase()
-        .replace(|next: char| !next.is_ascii_alphanumeric(), "")
 }
 
 fn is_on(value: &str, source: &ConfigSource) -> bool {

@@ -465,3 +465,22 @@ fn wildcard_peer_listener_advertises_its_entry_in_the_initial_cluster() {
     let config = read_with(args, &[]).expect("accepted");
     assert_eq!(config.peers.advertise, ["http://s1:2380"]);
 }
+
+#[test]
+fn variable_that_resembles_a_restriction_only_warns_if_that_is_in_effect() {
+    let dir = TempDir::new();
+    let Pair { cert, key } = Pair::valid(&dir);
+    let tls =
+        format!("--listen-client-urls=https://127.0.0.1:1 --cert-file={cert} --key-file={key}");
+    let path = [("ETCD_CLIENT_CERT_PATH", "/etc/ssl/client.pem")];
+
+    let error = read_with(&tls, &path).expect_err("it may be the only restriction");
+    assert!(error.to_string().contains("more open"), "{error}");
+    for more in ["", " --client-cert-auth"] {
+        read_with(&format!("{tls} --trusted-ca-file={cert}{more}"), &path).expect(more);
+    }
+
+    let version = [("ETCD_TLS_MIN_VERSIONS", "TLS1.3")];
+    read_with(&tls, &version).expect_err("it is misspelled");
+    read_with(&format!("{tls} --tls-min-version=TLS1.3"), &version).expect("it is set");
+}

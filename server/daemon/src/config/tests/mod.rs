@@ -357,11 +357,11 @@ fn reads_environment_variables() {
 }
 
 #[test]
-fn rejects_unknown_variables_except_kubernetes() {
-    let lines = problems(parse(&[], &[("KVORUM_DATADIR", "x")]));
+fn rejects_only_variables_that_resemble_an_unset_setting() {
+    let lines = problems(parse(&[], &[("KVORUM_LOGLEVEL", "x")]));
     assert_eq!(
         lines,
-        ["unknown variable KVORUM_DATADIR; did you mean KVORUM_DATA_DIR?"]
+        ["unknown variable KVORUM_LOGLEVEL; did you mean KVORUM_LOG_LEVEL?"]
     );
 
     let kubernetes = [
@@ -378,9 +378,20 @@ fn rejects_unknown_variables_except_kubernetes() {
     ];
     parse(&[], &kubernetes).expect("valid settings");
 
-    for typed in ["KVORUM_PORT", "KVORUM_CONSOLE_PORT"] {
-        let lines = problems(parse(&[], &[(typed, "2382")]));
+    for typed in ["KVORUM_NMAE", "KVORUM_CONFG", "KVORUM_CLIENT_CERTS_AUTH"] {
+        let lines = problems(parse(&[], &[(typed, "a")]));
         assert!(lines[0].starts_with("unknown variable"), "{lines:?}");
+    }
+
+    for other in ["VERSION", "IMAGE", "HOME", "UID", "BACKUP_DIR", "NAMES"] {
+        let variable = format!("KVORUM_{other}");
+        let settings = parse(&[("name", "a")], &[(&variable, "1")]).expect(other);
+        let warning = format!("unknown variables have no effect: {variable}");
+        assert!(
+            settings.warnings.contains(&warning),
+            "{:?}",
+            settings.warnings
+        );
     }
 }
 
