@@ -26,7 +26,8 @@ x-member: &member
   configs: [kvorum.toml]
   secrets: [bootstrap-secret]
   healthcheck:
-    test: [CMD, kvorum, ctl, endpoint, health]
+    # A read passes at the quota, where `endpoint health` fails on all members.
+    test: [CMD, kvorum, get, health]
     interval: 5s
     start_period: 60s
   restart: unless-stopped

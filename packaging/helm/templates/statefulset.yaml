@@ -34,9 +34,10 @@ spec:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
           # There is no liveness probe: a pod may have to wait for the others indefinitely.
+          # A read passes at the quota, so the rollout that raises it can proceed.
           readinessProbe:
             exec:
-              command: [kvorum, ctl, endpoint, health]
+              command: [kvorum, get, health]
             timeoutSeconds: 6
       volumes:
         {{- include "kvorum.configVolume" . | nindent 8 }}

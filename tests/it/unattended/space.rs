@@ -1,9 +1,10 @@
 //! The default settings keep the store below its quota.
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cli::succeeded;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
-use kvorum_tests::until::until_async;
+use kvorum_tests::until::{until, until_async};
 use tonic::Code;
 
 use crate::support::compare::{delete, get, put};
@@ -83,4 +84,44 @@ async fn deleting_keys_clears_alarm() {
     }
 
     until_async(async || rpc.call(put("again", &value)).await).await;
+}
+
+#[test]
+fn container_probes_pass_at_the_quota_and_fail_without_the_member() {
+    let dir = TestDir::new("probes");
+    let mut member = Member::plain(&dir)
+        .flag("--quota-backend-bytes=1MiB")
+        .started();
+    let value = "x".repeat(100_000);
+    let rejected = (0..100).map(|key| member.run_cli(&["put", &key.to_string(), &value]));
+    let error = rejected.map(|put| succeeded(&put)).find_map(Result::err);
+    assert!(error.is_some_and(|error| error.contains("space exceeded")));
+    until(|| {
+        let alarms = member.run_ok(&["ctl", "alarm", "list"]);
+        alarms.contains("NOSPACE").then_some(()).ok_or(alarms)
+    });
+
+    let probes = [
+        (
+            include_str!("../../../packaging/compose.yaml"),
+            "test: [CMD, kvorum, ",
+        ),
+        (
+            include_str!("../../../packaging/helm/templates/statefulset.yaml"),
+            "command: [kvorum, ",
+        ),
+    ]
+    .map(|(file, start)| {
+        let (_, rest) = file.split_once(start).expect("it has a probe");
+        let (words, _) = rest.split_once(']').expect("a list");
+        Vec::from_iter(words.split(", "))
+    });
+
+    for probe in &probes {
+        member.run_ok(probe);
+    }
+    member.stop();
+    for probe in &probes {
+        assert!(!member.run_cli(probe).status.success());
+    }
 }
