@@ -297,6 +297,32 @@ fn host_of_an_earlier_recovery_does_not_stop_the_restored_cluster() {
 
 #[test]
 #[ignore = "slow tier: long"]
+fn only_hosts_that_write_backups_search_the_target() {
+    let dir = TestDir::new("formation-writer");
+    let keys = BackupKeys::new(&dir);
+    let mut hosts = ["a", "b", "c"].map(|name| new_host(&dir, name).flag(keys.member_flag()));
+    let choose = |hosts: &[Member], host: usize, writer: &str| {
+        let target = path(&hosts[host], "backups");
+        let more =
+            format!("arbiters = ['c']\nbackup-target = {target:?}\nbackup-member = {writer:?}");
+        configure(&hosts[host], hosts, "/", &more);
+    };
+
+    // The arbiter's file names itself, which counts as unset.
+    for (host, writer) in ["b", "a", "c"].into_iter().enumerate() {
+        choose(&hosts, host, writer);
+    }
+    hosts.iter_mut().for_each(Member::spawn);
+    wait_status(&hosts[0], &["no host has searched the backup target"]);
+
+    choose(&hosts, 1, "b");
+    wait_status(&hosts[0], &["until b can read the backup target"]);
+    fs::create_dir(path(&hosts[1], "backups")).expect("no member has created it");
+    until(|| as_shop(&hosts[0], &["put", "/order", "new"]));
+}
+
+#[test]
+#[ignore = "slow tier: long"]
 fn empty_hosts_wait_for_their_backup_target_or_a_request() {
     let dir = TestDir::new("formation-target");
     let keys = BackupKeys::new(&dir);

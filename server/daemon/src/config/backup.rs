@@ -11,6 +11,8 @@ use super::parser::{ConfigParser, split};
 pub struct BackupConfig {
     /// A directory, or `s3://BUCKET/PREFIX`.
     pub target: Option<String>,
+    /// Value of `backup-member`.
+    pub(crate) member: Option<String>,
     /// File with the members' part of the recovery key.
     pub(crate) key_file: Option<PathBuf>,
 }
@@ -19,12 +21,12 @@ pub struct BackupConfig {
 pub(crate) fn read(parser: &mut ConfigParser, data_dir: Option<&Path>) -> Option<BackupConfig> {
     parser.duration(catalog::BACKUP_INTERVAL);
     parser.duration(catalog::BACKUP_RETENTION);
-    if parser.is_set(catalog::BACKUP_MEMBER) {
-        parser.name(catalog::BACKUP_MEMBER);
-    }
+    let has_member = parser.is_set(catalog::BACKUP_MEMBER);
+    let member = has_member.then(|| parser.name(catalog::BACKUP_MEMBER));
 
     let mut config = BackupConfig {
         target: None,
+        member: member.flatten(),
         key_file: parser.optional_path(catalog::BACKUP_KEY_FILE),
     };
     if !parser.is_set(catalog::BACKUP_TARGET) {

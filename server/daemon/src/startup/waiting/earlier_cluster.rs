@@ -36,6 +36,9 @@ impl Search {
         let Some(target) = &settings.backup.target else {
             return Evidence::None;
         };
+        if !writes_backups(settings) {
+            return Evidence::UnsearchedTarget;
+        }
 
         let running = self.running.get_or_insert_with(|| {
             let delay = self.last_error.as_ref().map(|_| RETRY_DELAY);
@@ -45,7 +48,7 @@ impl Search {
         if let Ok(ended) = timeout(RESULT_WAIT, running).await {
             *self = Self::default();
             match ended.unwrap_or_else(|error| Err(error.into())) {
-                Ok(None) => return Evidence::None,
+                Ok(None) => return Evidence::EmptyTarget,
                 Ok(Some(folder)) => {
                     return Evidence::Found(format!("{folder} has backups of this site"));
                 }
@@ -56,6 +59,16 @@ impl Search {
         let pending = || "the search has not finished yet".to_owned();
         Evidence::Unreadable(self.last_error.clone().unwrap_or_else(pending))
     }
+}
+
+/// A `backup-member` that names no serving host counts as unset, so that some host still searches.
+fn writes_backups(settings: &HostSettings) -> bool {
+    let serves = |name: &str| {
+        let host = settings.declared_hosts().and_then(|hosts| hosts.get(name));
+        host.is_some_and(|host| !host.is_arbiter)
+    };
+    let chosen = settings.backup.member.as_ref().filter(|name| serves(name));
+    serves(&settings.name) && chosen.is_none_or(|name| *name == settings.name)
 }
 
 fn find_certificate_dir(settings: &HostSettings) -> Option<&String> {

@@ -59,6 +59,9 @@ fn headline(reason: &WaitReason) -> String {
         WaitReason::UnreadableTarget(name, reason) => format!(
             "waits until {name} can read the backup target, which may have this site's data: {reason}"
         ),
+        WaitReason::UnsearchedTarget(name) => format!(
+            "waits because no host has searched the backup target of {name}, which may have this site's data"
+        ),
         WaitReason::OldFiles(name) => {
             format!("{name} has the files of an earlier cluster, which cannot run")
         }
@@ -121,6 +124,10 @@ fn advice(reason: &WaitReason, responses: &Responses, own_list: &str) -> Vec<Str
         WaitReason::UnreadableTarget(..) => {
             "The hosts continue by themselves once they can read it. For a new site, create its folder on the mounted \
              disk or share. To start without checking for backups, run `kvorum init --start-empty` on one host."
+        }
+        WaitReason::UnsearchedTarget(_) => {
+            "Give all hosts the same backup-target and backup-member. To start without checking for backups, run \
+             `kvorum init --start-empty` on one host."
         }
         WaitReason::OldFiles(_) => "Run `kvorum status` there.",
         WaitReason::NoConsent(_) => "If this lasts, run `kvorum status` there.",

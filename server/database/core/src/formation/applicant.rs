@@ -34,7 +34,12 @@ pub enum Step {
 /// Result of a host's search for evidence that the site has had a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Evidence {
+    /// Nothing was found, and the host has no backup target.
     None,
+    /// Nothing was found, also in the backup target.
+    EmptyTarget,
+    /// Nothing was found, and the backup target is left to the hosts that write backups.
+    UnsearchedTarget,
     /// Describes what was found.
     Found(String),
     /// Says why the backup target, which may have backups, cannot be read.
@@ -56,6 +61,8 @@ pub enum WaitReason {
     EarlierCluster(String, String),
     /// The named host cannot read the backup target, for the reason in the second field.
     UnreadableTarget(String, String),
+    /// The named host leaves its backup target to others, and none of those has searched it.
+    UnsearchedTarget(String),
     /// The named host has the files of a member that cannot run.
     OldFiles(String),
     /// The local host has unusable files, and too few hosts serve one cluster for it to be readmitted.
@@ -131,8 +138,10 @@ impl Applicant {
     /// must never be used again.
     pub fn consent(&mut self, evidence: Evidence, random: NonZeroU64) {
         self.own.is_target_unreadable = matches!(evidence, Evidence::Unreadable(_));
+        self.own.is_target_empty = evidence == Evidence::EmptyTarget;
+        self.own.needs_target_search = evidence == Evidence::UnsearchedTarget;
         self.own.earlier_cluster = match evidence {
-            Evidence::None => String::new(),
+            Evidence::None | Evidence::EmptyTarget | Evidence::UnsearchedTarget => String::new(),
             Evidence::Found(text) | Evidence::Unreadable(text) => text,
         };
         self.own.consent = random.get();
@@ -284,7 +293,15 @@ fn objection(all: &[&EmptyHost]) -> Option<WaitReason> {
         .filter(|host| host.consent == 0)
         .map(|host| host.name.clone())
         .collect();
-    (!undecided.is_empty()).then_some(WaitReason::NoConsent(undecided))
+    if !undecided.is_empty() {
+        return Some(WaitReason::NoConsent(undecided));
+    }
+
+    let is_searched = all.iter().any(|host| host.is_target_empty);
+    let relying = all.iter().find(|host| host.needs_target_search);
+    relying
+        .filter(|_| !is_searched && !is_overruled)
+        .map(|host| WaitReason::UnsearchedTarget(host.name.clone()))
 }
 
 #[cfg(test)]
@@ -362,6 +379,18 @@ mod tests {
         let unreadable = WaitReason::UnreadableTarget("a".into(), "down".into());
         assert_eq!(blind.decide(&round(1)), Step::Wait(unreadable));
         assert_eq!(blind.decide(&round(1)), Step::Inspect);
+
+        // A host that writes no backups relies on another's search.
+        let mut relying = creator.clone();
+        relying.consent(Evidence::UnsearchedTarget, two);
+        let unsearched = WaitReason::UnsearchedTarget("a".into());
+        assert_eq!(relying.decide(&round(1)), Step::Wait(unsearched));
+        let mut searched = round(1);
+        if let HostState::Empty(host) = &mut searched[0] {
+            host.is_target_empty = true;
+        }
+        relying.decide(&searched);
+        assert_eq!(relying.decide(&searched), Step::Create);
 
         overruled.start_empty();
         overruled.decide(&round(1));
