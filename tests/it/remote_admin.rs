@@ -215,7 +215,6 @@ fn every_command_works_from_another_host() {
     let untested: Vec<_> = all.iter().filter(|command| !is_tested(command)).collect();
     assert!(untested.is_empty(), "add to this test: {untested:?}");
 
-    // etcd's API does not know the user of this certificate.
     cluster.members[0].run_ok(&["user", "add", "root", "--no-password"]);
     cluster.members[0].run_ok(&["auth", "enable"]);
     session.ok("snapshot save copy.snapshot");
@@ -238,6 +237,7 @@ fn manage_access(session: &mut Session) {
     session.ok("app add till --prefix /till/");
     session.ok("admin add ada");
     assert!(first_word(&session.ok("access"), "issued by user \"boss\"") == "ada");
+    session.rejected("access accept user:nobody", "no credential with the ID");
     for line in ["app renew till", "admin renew ada"] {
         succeeded(&session.administrator.run(line)).expect("a certificate renews itself");
     }
