@@ -6,7 +6,7 @@ use kvorum_types::Timestamp;
 use rustls::CertificateError as RustlsError;
 use rustls_pki_types::UnixTime;
 
-use crate::trust_store::unix_time;
+use crate::validity::unix_time;
 use crate::{PublicKeyDigest, Serial, TrustDomain};
 
 /// Reasons why a certificate is rejected.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_types::Timestamp;
-use rustls_pki_types::CertificateDer;
+use rustls_pki_types::{CertificateDer, UnixTime};
 use time::OffsetDateTime;
 use x509_parser::prelude::X509Certificate;
 
@@ -159,6 +159,10 @@ pub(crate) fn to_datetime(time: Timestamp) -> Result<OffsetDateTime, PkiError> {
         .ok()
         .filter(|date| (1950..=9999).contains(&date.year()))
         .ok_or_else(|| PkiError::InvalidValidity(format!("{} seconds since 1970", time.unix_s())))
+}
+
+pub(crate) fn unix_time(time: Timestamp) -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_secs(time.unsigned_s()))
 }
 
 #[cfg(test)]

@@ -4,15 +4,15 @@
 //! does not have.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use kvorum_types::Timestamp;
-use rustls_pki_types::{CertificateDer, UnixTime};
+use rustls_pki_types::CertificateDer;
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 use x509_parser::prelude::X509Certificate;
 
 use crate::crypto_provider::provider;
 use crate::der::parsed;
+use crate::validity::unix_time;
 use crate::{
     CertificateChain, CertificateError, CertificateIdentity, IdentityKind, Serial, TrustDomain,
     Validity,
@@ -270,10 +270,6 @@ fn check_purpose(
         }
         _ => Ok(()),
     }
-}
-
-pub(crate) fn unix_time(time: Timestamp) -> UnixTime {
-    UnixTime::since_unix_epoch(Duration::from_secs(time.unsigned_s()))
 }
 
 fn used_as(purpose: CertificatePurpose) -> &'static str {

@@ -7,7 +7,7 @@ use kvorum_core::ca::{CaState, access_end, merge_timelines, self_issuer, serials
 use kvorum_member::SiteState;
 use kvorum_types::Timestamp;
 
-use super::reconcile::{Later, Review, Source, Start};
+use super::sources::{Later, Review, Source, Start};
 
 /// Returns the CA with the revocations of all `sources`. A key that is not valid in both the chosen and the `latest` states is
 /// withheld. `auth` has the resulting users.

@@ -7,6 +7,7 @@
 //! | Module | Content |
 //! |---|---|
 //! | `reconcile` | which states count, and the result |
+//! | `sources` | the states that it compares |
 //! | `users`, `rights` | users, roles and passwords; the arithmetic of key ranges |
 //! | `keys` | the keys of clients, and revocations |
 //! | `order` | the records that order the states of a site |
@@ -21,6 +22,7 @@ mod order;
 mod reconcile;
 mod report;
 mod rights;
+mod sources;
 mod steps;
 mod users;
 mod withheld_users;
@@ -32,7 +34,7 @@ pub(crate) use lockout::confirmed_by;
 pub(crate) use order::{
     CHECKED_RECORD, CheckedStates, WAY_BACK_RECORD, WayBack, is_same_site, may_be_same_site,
 };
-pub(crate) use reconcile::{Later, Outcome, Source, Start, converted, reconcile};
-pub(crate) use report::describe_reinstated;
+pub(crate) use reconcile::{Outcome, converted, describe_reinstated, reconcile};
+pub(crate) use sources::{Later, Source, Start};
 pub(crate) use steps::steps;
 pub use withheld_users::WithheldUser;

@@ -14,7 +14,6 @@ use kvorum_member::{Record, SITE_RECORD, SiteState};
 use kvorum_types::Timestamp;
 use prost::Message;
 
-use super::reconcile::Outcome;
 use super::users::name_of;
 use super::withheld_users::WithheldUser;
 use crate::format::{Entry, decode_rows, encode_rows};
@@ -123,11 +122,11 @@ impl WayBack {
         (self.chosen_revision..self.auth.revision()).contains(&other.revision())
     }
 
-    /// Returns the writes of this record, of the users that `outcome` withholds, and of `checked`, whose other states are yet
+    /// Returns the writes of this record, of the `withheld` users, and of `checked`, whose other states are yet
     /// to be checked.
     pub(crate) fn record_writes(
         &self,
-        outcome: &Outcome,
+        withheld: &[WithheldUser],
         mut checked: CheckedStates,
     ) -> Vec<MetadataWrite> {
         let stored = StoredWayBack {
@@ -142,8 +141,7 @@ impl WayBack {
             WAY_BACK_RECORD.initial(&stored),
             CHECKED_RECORD.initial(&checked),
         ];
-        let users = outcome.withheld_users.iter();
-        records.extend(users.map(WithheldUser::initial_record));
+        records.extend(withheld.iter().map(WithheldUser::initial_record));
         ConsoleStore::initial_writes(std::iter::empty(), &records)
     }
 }

@@ -12,8 +12,8 @@ use kvorum_proto::kvorumpb::{CertificateKind, ClientKey, KeyRenewal, PresentedKe
 use kvorum_proto::{AuditOperation, prefix_range_end};
 use kvorum_types::{Timestamp, shell_quote};
 
-use super::reconcile::{Outcome, Start};
 use super::rights::{self, has_root_role};
+use super::sources::Start;
 use super::users::name_of;
 use super::withheld_users::WithheldUser;
 
@@ -127,22 +127,8 @@ pub(super) fn describe_added(
     with_reason(added, "only in the latest state")
 }
 
-/// Describes the access that returns because the administrator has asked for the users as they were.
-pub(crate) fn describe_reinstated(
-    reinstated: &Outcome,
-    otherwise: &Outcome,
-    now: Timestamp,
-) -> Vec<String> {
-    let changes = [
-        describe_users(&reinstated.auth, &otherwise.auth),
-        describe_passwords(&reinstated.auth, &otherwise.auth),
-        describe_keys(&reinstated.ca, &otherwise.ca, now),
-    ];
-    Vec::from_iter(changes.into_iter().flatten().map(|change| change.access))
-}
-
 /// Describes the users, roles and rights that `first` has and `second` lacks.
-fn describe_users(first: &AuthStore, second: &AuthStore) -> Vec<AccessChange> {
+pub(super) fn describe_users(first: &AuthStore, second: &AuthStore) -> Vec<AccessChange> {
     let mut changes = Vec::new();
     let mut add = |operation, text| changes.push(AccessChange::new(operation, text));
     if second.is_enabled() && !first.is_enabled() {
@@ -189,7 +175,7 @@ fn describe_users(first: &AuthStore, second: &AuthStore) -> Vec<AccessChange> {
 }
 
 /// Describes the passwords of `first` that `second` has replaced.
-fn describe_passwords(first: &AuthStore, second: &AuthStore) -> Vec<AccessChange> {
+pub(super) fn describe_passwords(first: &AuthStore, second: &AuthStore) -> Vec<AccessChange> {
     let changes = first.users().filter_map(|user| {
         let name = name_of(&user.name);
         let is_replaced = second.user(&name)?.password != user.password;
@@ -243,7 +229,11 @@ fn describe_disabled_password(user: &User) -> Option<AccessChange> {
 }
 
 /// Describes the keys and user names that `first` accepts and `second` rejects, except for the members' own keys.
-fn describe_keys(first: &CaState, second: &CaState, now: Timestamp) -> Vec<AccessChange> {
+pub(super) fn describe_keys(
+    first: &CaState,
+    second: &CaState,
+    now: Timestamp,
+) -> Vec<AccessChange> {
     let is_accepted = |ca: &CaState, key: &ClientKey| {
         let presented = PresentedKey {
             sha256: key.sha256.clone(),

@@ -446,7 +446,7 @@ fn restore_after_a_drill_to_an_earlier_point_withholds_nothing() {
 
     let drill = history.restore(Way::FromBackups, &too_early, false);
     let way_back = WayBack::new(drill.auth.clone(), drill.known_revision, history.now());
-    let mut writes = way_back.record_writes(&drill, CheckedStates::default());
+    let mut writes = way_back.record_writes(&drill.withheld_users, CheckedStates::default());
     writes.extend(way_back.auth.to_metadata_writes());
     writes.extend(drill.ca.to_metadata_writes());
     history.state = SiteState::decode(&SiteState::rows_of(writes));

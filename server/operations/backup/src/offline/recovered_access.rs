@@ -72,7 +72,7 @@ fn replacing_writes(own: &SiteState, outcome: &Outcome, now: Timestamp) -> Vec<M
     let checked = CheckedStates::load(&own.console).unwrap_or_default();
     writes.extend(outcome.ca.to_metadata_writes());
     writes.extend(way_back.auth.to_metadata_writes());
-    writes.extend(way_back.record_writes(outcome, checked));
+    writes.extend(way_back.record_writes(&outcome.withheld_users, checked));
     writes
 }
 

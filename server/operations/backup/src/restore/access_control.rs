@@ -137,7 +137,7 @@ impl RestoredAccess {
             let mut way_back = WayBack::new(site.auth.clone(), outcome.known_revision, now);
             way_back.has_reinstated_users = options.reinstates_users;
 
-            access.record_writes = way_back.record_writes(&outcome, checked);
+            access.record_writes = way_back.record_writes(&outcome.withheld_users, checked);
             site.auth = way_back.auth;
         }
 

@@ -12,7 +12,7 @@ use x509_parser::prelude::{X509Certificate, X509Version};
 use crate::Validity;
 use crate::crypto_provider::provider;
 use crate::der::parsed;
-use crate::trust_store::unix_time;
+use crate::validity::unix_time;
 
 /// Last arcs of the extensions below 2.5.29 that Go understands, and therefore allows to be critical.
 const KNOWN_EXTENSIONS: [u8; 10] = [15, 17, 19, 30, 31, 32, 33, 36, 37, 54];

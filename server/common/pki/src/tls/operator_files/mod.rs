@@ -27,7 +27,8 @@ use super::verifier::ChainVerifier;
 use super::{CLIENT_PROTOCOLS, PeerTlsConfigs};
 use crate::crypto_provider::provider;
 use crate::der::parsed;
-use crate::trust_store::{check_size, unix_time};
+use crate::trust_store::check_size;
+use crate::validity::unix_time;
 use crate::{CertificateError, certificates_from_pem, certificates_to_pem, describe_pem_error};
 
 /// Unusable certificate file.
