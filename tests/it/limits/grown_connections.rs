@@ -111,7 +111,7 @@ fn unfinished_headers_stay_within_the_limit() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn idle_connections_stay_within_the_limit_after_bursts() {
     let request = http2((0..BURST_CALLS).map(|call| get(1 + 2 * call)));
 

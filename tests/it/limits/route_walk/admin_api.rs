@@ -284,7 +284,7 @@ async fn walk(store: Store) {
 }
 
 walks! {
-    #[ignore = "slow tier: long"]
+    #[ignore = "slow tier"]
     routes_are_charged_beside_many_keys: ManyKeys,
     #[ignore = "slow tier"]
     routes_are_charged_beside_long_keys: LongKeys,
