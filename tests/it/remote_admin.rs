@@ -237,7 +237,7 @@ fn manage_access(session: &mut Session) {
     session.ok("app add till --prefix /till/");
     session.ok("admin add ada");
     assert!(first_word(&session.ok("access"), "issued by user \"boss\"") == "ada");
-    session.rejected("access accept user:nobody", "no credential with the ID");
+    session.rejected("access accept user:unknown", "no credential with the ID");
     for line in ["app renew till", "admin renew ada"] {
         succeeded(&session.administrator.run(line)).expect("a certificate renews itself");
     }
