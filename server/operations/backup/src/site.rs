@@ -220,7 +220,7 @@ impl Site {
 
     fn decode_changes(&self, entry: Entry, content: &Bytes) -> Result<ChangeLog, TargetError> {
         let log = ChangeLog::decode(
-            &self.open_content(entry, content)?,
+            vec![self.open_content(entry, content)?],
             (entry.revision, entry.end.revision),
         );
         log.map_err(|cause| TargetError::Changes {

@@ -28,7 +28,7 @@ use kvorum_types::shell_quote;
 use object_store::aws::AmazonS3;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{GetOptions, ObjectStore, ObjectStoreExt as _};
+use object_store::{GetOptions, ObjectStore, ObjectStoreExt as _, PutPayload};
 
 use crate::format::{BackupFile, ChangeLogError, EncryptionError};
 pub(crate) use config::S3Account;
@@ -351,14 +351,15 @@ impl BackupTarget {
     }
 
     /// Writes a small file.
-    pub(crate) async fn put(&self, file: BackupFile, content: Bytes) -> Result<(), TargetError> {
+    pub(crate) async fn put(&self, file: BackupFile, content: impl Into<PutPayload>) -> Result<(), TargetError> {
+        let content = content.into();
         self.check_exists().await?;
-        self.check_space(content.len())?;
+        self.check_space(content.content_length())?;
 
         let written = self
             .unless_stalled(
                 STALL_TIMEOUT,
-                self.store.put(&self.path(file), content.into()),
+                self.store.put(&self.path(file), content),
             )
             .await?;
         written

@@ -1,11 +1,12 @@
 //! Local spool, in the data directory, for changes that a compaction removes before the target has them.
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder};
-use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, BufWriter, Read as _, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use kvorum_core::ClusterId;
 use kvorum_host::durable;
 use kvorum_storage::data_dir::BACKUP_SPOOL;
@@ -20,6 +21,8 @@ const RESERVED_DIVISOR: u64 = 10;
 /// Limits of the spool while the target is unavailable. Later changes are covered by a new snapshot.
 const MAX_BYTES: u64 = 1 << 30;
 const MAX_FILES: usize = 100_000;
+/// Size of the parts in which a file is read.
+const PART_BYTES: usize = 64 << 10;
 
 /// Checks that a file fits on the disk without using the member's reserve.
 pub(crate) fn check_free_space(dir: &Path, bytes: u64) -> io::Result<()> {
@@ -43,6 +46,33 @@ pub(crate) fn check_free_space(dir: &Path, bytes: u64) -> io::Result<()> {
 fn spool_dir(data_dir: &Path, cluster: ClusterId) -> PathBuf {
     let name = format!("{:016x}", cluster.0);
     data_dir.join(BACKUP_SPOOL).join(name)
+}
+
+/// Writes and syncs a file, and returns its size in bytes.
+fn write_parts(path: &Path, parts: impl Iterator<Item = Vec<u8>>) -> io::Result<u64> {
+    let mut options = File::options();
+    options.write(true).create(true).truncate(true).mode(0o600);
+    let file = options.open(path)?;
+
+    let mut output = BufWriter::with_capacity(PART_BYTES, &file);
+    for part in parts {
+        output.write_all(&part)?;
+    }
+    output.flush()?;
+    durable::sync_file(&file, path)?;
+    Ok(file.metadata()?.len())
+}
+
+fn read_parts(path: &Path) -> io::Result<Vec<Bytes>> {
+    let file = File::open(path)?;
+    let mut parts = Vec::new();
+    loop {
+        let mut part = Vec::with_capacity(PART_BYTES);
+        if (&file).take(PART_BYTES as u64).read_to_end(&mut part)? == 0 {
+            return Ok(parts);
+        }
+        parts.push(part.into());
+    }
 }
 
 /// Spooled files of one cluster. They are kept per cluster ID, as another cluster may reuse the data directory.
@@ -122,10 +152,9 @@ impl Spool {
     pub(crate) fn add(
         &mut self,
         file: (i64, i64),
-        log: &ChangeLog,
+        log: ChangeLog,
         fits: impl FnOnce(usize) -> bool,
     ) -> io::Result<()> {
-        let content = &log.encode();
         if self.files.len() >= MAX_FILES || self.files.values().sum::<u64>() >= MAX_BYTES {
             return Err(io::Error::new(
                 io::ErrorKind::QuotaExceeded,
@@ -133,24 +162,26 @@ impl Spool {
             ));
         }
 
-        if !fits(content.len()) {
+        if !fits(log.bytes()) {
             let error = "the store needs the remaining space or inodes of its disk";
             return Err(io::Error::new(io::ErrorKind::StorageFull, error));
         }
 
         self.create_dir()?;
         let path = self.path(file);
-        durable::replace(&path, &path.with_extension("part"), content)?;
-        self.files.insert(file, content.len() as u64);
+        let temporary = path.with_extension("part");
+        let bytes = write_parts(&temporary, log.encode())?;
+        durable::rename(&temporary, &path)?;
+        self.files.insert(file, bytes);
         Ok(())
     }
 
     /// Returns the rest of the file that has revision `from`. Returns `None` if no readable file has it.
     pub(crate) fn read(&self, from: i64) -> Option<ChangeLog> {
         let file = self.find(from)?;
-        let content = fs::read(self.path(file)).map_err(|error| error.to_string());
+        let content = read_parts(&self.path(file)).map_err(|error| error.to_string());
         let log = content.and_then(|content| {
-            ChangeLog::decode(&content.into(), file).map_err(|error| error.to_string())
+            ChangeLog::decode(content, file).map_err(|error| error.to_string())
         });
 
         let mut log = log
@@ -172,7 +203,7 @@ impl Spool {
             if let Some(mut log) = kept {
                 log.records
                     .retain(|record| record.revision.main <= revision);
-                self.add((first, revision), &log, |_| true)?;
+                self.add((first, revision), log, |_| true)?;
             }
             fs::remove_file(self.path(file))?;
         }
@@ -243,7 +274,7 @@ mod tests {
         let dir = TempDir::new();
         let mut spool = Spool::open(dir.path(), ClusterId(1));
         for file in [(2, 3), (4, 6), (7, 8)] {
-            spool.add(file, &changes(file), |_| true).expect("adds");
+            spool.add(file, changes(file), |_| true).expect("adds");
         }
 
         spool.truncate(5).expect("truncates");

@@ -13,7 +13,7 @@ use object_store::{MultipartUpload, ObjectStoreExt as _, WriteMultipart};
 use tokio::sync::mpsc;
 
 use super::s3::BucketUpload;
-use super::{BackupTarget, TargetError};
+use super::{BackupTarget, STALL_TIMEOUT, TargetError};
 use crate::format::{BackupFile, DecryptionKeys, Digest, SnapshotEncoder, decode_snapshot};
 
 /// Maximum number of 5 MiB parts in flight per upload.
@@ -71,6 +71,21 @@ impl BackupTarget {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
             Err(cause) => Err(self.file_error(file, cause)),
         }
+    }
+
+    /// Reads a file, and keeps only its digest.
+    pub(crate) async fn digest_of(&self, file: BackupFile) -> Result<u128, TargetError> {
+        let read = async {
+            let mut content = self.store.get(&self.path(file)).await?.into_stream();
+            let mut digest = Digest::new();
+            while let Some(part) = content.try_next().await? {
+                digest.update(&part);
+            }
+            Ok(digest.finish())
+        };
+        self.unless_stalled(STALL_TIMEOUT, read)
+            .await?
+            .map_err(|cause| self.file_error(file, cause))
     }
 
     /// Downloads a file, checks that it has `digest`, and decrypts it to `copy`. After an error, `copy` is garbage.

@@ -188,7 +188,7 @@ fn read_changes(
         file: file.clone(),
         cause,
     })?;
-    ChangeLog::decode(&content, (entry.revision, entry.end.revision))
+    ChangeLog::decode(vec![content], (entry.revision, entry.end.revision))
         .map_err(|cause| ViewError::Changes { file, cause })
 }
 

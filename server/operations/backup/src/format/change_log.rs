@@ -1,6 +1,8 @@
 //! Change log format: a magic number, a CRC-32C and one protobuf message.
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use std::iter::once;
+
+use bytes::{Buf as _, Bytes};
 use kvorum_core::Revision;
 use kvorum_core::backend::Record;
 use kvorum_core::mvcc::stamp::STAMP_BYTES_MAX;
@@ -9,9 +11,9 @@ use kvorum_types::Timestamp;
 use prost::Message;
 
 use super::lease_update::LeaseUpdate;
+use super::parts::Parts;
 
 const MAGIC: &[u8; 8] = b"kvorumC1";
-const HEADER_BYTES: usize = MAGIC.len() + 4;
 
 /// Changes of consecutive revisions.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -86,42 +88,71 @@ pub enum ChangeLogError {
     Misnamed,
 }
 
-impl ChangeLog {
-    #[must_use]
-    pub(crate) fn encode(&self) -> Bytes {
-        let changes = self.records.iter().map(|record| Change {
-            revision: record.revision.main,
-            deleted: record.tombstone,
-            kv: record.kv.clone(),
-            stamp: record.stamp.clone(),
-        });
-        let body = Body {
-            marks: self.marks.clone(),
-            leases: self.leases.clone(),
-            changes: changes.collect(),
-            lease_update: self.lease_update.clone(),
-        };
-        let mut file = BytesMut::with_capacity(HEADER_BYTES + body.encoded_len());
-        file.put_slice(MAGIC);
-        file.put_u32(0);
-        body.encode_raw(&mut file);
+/// Encodes a body that has only this record. Concatenated protobuf messages decode as one.
+fn encode_record(record: &Record) -> Vec<u8> {
+    let change = Change {
+        revision: record.revision.main,
+        deleted: record.tombstone,
+        kv: record.kv.clone(),
+        stamp: record.stamp.clone(),
+    };
+    let body = Body {
+        changes: vec![change],
+        ..Body::default()
+    };
+    body.encode_to_vec()
+}
 
-        let checksum = crc32c::crc32c(&file[HEADER_BYTES..]);
-        file[MAGIC.len()..HEADER_BYTES].copy_from_slice(&checksum.to_be_bytes());
-        file.freeze()
+impl ChangeLog {
+    /// Returns the size of the keys and values, in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        self.records.iter().map(|record| record.kv.len()).sum()
     }
 
-    /// Decodes a file and checks that it contains the revisions from `first` to `last`.
-    pub(crate) fn decode(file: &Bytes, (first, last): (i64, i64)) -> Result<Self, ChangeLogError> {
-        let rest = file
-            .strip_prefix(MAGIC)
-            .ok_or(ChangeLogError::UnknownFormat)?;
-        let (checksum, body) = rest.split_first_chunk().ok_or(ChangeLogError::Corrupt)?;
-        if crc32c::crc32c(body) != u32::from_be_bytes(*checksum) {
+    /// Returns the file in parts, and frees each record once it is encoded. A single revision may take much of the memory.
+    pub(crate) fn encode(self) -> impl Iterator<Item = Vec<u8>> {
+        let head = Body {
+            marks: self.marks,
+            leases: self.leases,
+            ..Body::default()
+        };
+        let tail = Body {
+            lease_update: self.lease_update,
+            ..Body::default()
+        };
+        let (head, tail) = (head.encode_to_vec(), tail.encode_to_vec());
+
+        let mut checksum = crc32c::crc32c(&head);
+        for record in &self.records {
+            checksum = crc32c::crc32c_append(checksum, &encode_record(record));
+        }
+        checksum = crc32c::crc32c_append(checksum, &tail);
+
+        let start = [MAGIC.as_slice(), &checksum.to_be_bytes(), &head].concat();
+        let records = self.records.into_iter();
+        once(start)
+            .chain(records.map(|record| encode_record(&record)))
+            .chain(once(tail))
+    }
+
+    /// Decodes the parts of a file and checks that it contains the revisions from `first` to `last`.
+    pub(crate) fn decode(
+        parts: Vec<Bytes>,
+        (first, last): (i64, i64),
+    ) -> Result<Self, ChangeLogError> {
+        let mut file = Parts::new(parts);
+        let mut magic = [0; MAGIC.len()];
+        if file.try_copy_to_slice(&mut magic).is_err() || magic != *MAGIC {
+            return Err(ChangeLogError::UnknownFormat);
+        }
+
+        let checksum = file.try_get_u32().map_err(|_| ChangeLogError::Corrupt)?;
+        let append = |checksum, part: &Bytes| crc32c::crc32c_append(checksum, part);
+        if file.unread().fold(0, append) != checksum {
             return Err(ChangeLogError::Corrupt);
         }
 
-        let body = Body::decode(file.slice(HEADER_BYTES..)).map_err(|_| ChangeLogError::Corrupt)?;
+        let body = Body::decode(file).map_err(|_| ChangeLogError::Corrupt)?;
         let mut records: Vec<Record> = Vec::with_capacity(body.changes.len());
         for change in body.changes {
             if change.stamp.len() > STAMP_BYTES_MAX {
@@ -209,21 +240,31 @@ mod tests {
     }
 
     #[test]
+    fn decodes_parts_of_any_size() {
+        let (log, name) = log();
+        let file = Vec::from_iter(log.clone().encode().flatten());
+
+        for size in 1..=file.len() {
+            let parts = file.chunks(size).map(Bytes::copy_from_slice).collect();
+            assert_eq!(ChangeLog::decode(parts, name).as_ref(), Ok(&log));
+        }
+    }
+
+    #[test]
     fn detects_truncation_and_bit_flips() {
         let (log, name) = log();
-        let file = log.encode();
-        assert_eq!(ChangeLog::decode(&file, name), Ok(log));
+        let file = Bytes::from_iter(log.encode().flatten());
 
         for offset in 0..file.len() {
             assert!(
-                ChangeLog::decode(&file.slice(..offset), name).is_err(),
+                ChangeLog::decode(vec![file.slice(..offset)], name).is_err(),
                 "truncated at {offset}"
             );
             for bit in 0..8 {
                 let mut flipped = file.to_vec();
                 flipped[offset] ^= 1 << bit;
                 assert!(
-                    ChangeLog::decode(&flipped.into(), name).is_err(),
+                    ChangeLog::decode(vec![flipped.into()], name).is_err(),
                     "flipped at {offset}"
                 );
             }
@@ -231,7 +272,7 @@ mod tests {
 
         let other = (5, 7);
         assert_eq!(
-            ChangeLog::decode(&file, other),
+            ChangeLog::decode(vec![file], other),
             Err(ChangeLogError::Misnamed)
         );
     }

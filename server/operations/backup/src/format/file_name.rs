@@ -95,6 +95,12 @@ impl Digest {
         truncate(aws_lc_rs::digest::digest(&SHA256, content).as_ref())
     }
 
+    pub(crate) fn of_parts(parts: &[impl AsRef<[u8]>]) -> u128 {
+        let mut digest = Self::new();
+        parts.iter().for_each(|part| digest.update(part.as_ref()));
+        digest.finish()
+    }
+
     pub(crate) fn update(&mut self, part: &[u8]) {
         self.0.update(part);
     }

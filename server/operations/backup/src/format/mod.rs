@@ -7,6 +7,7 @@ mod compression;
 mod encryption;
 mod file_name;
 mod lease_update;
+mod parts;
 mod rows;
 mod time;
 

@@ -14,7 +14,7 @@ use kvorum_core::auth::AuthInfo;
 use kvorum_core::backend::Record;
 use kvorum_core::mvcc::HistoryPosition;
 use kvorum_core::mvcc::encoding::decode_meta;
-use kvorum_member::{Error, MemberHandle};
+use kvorum_member::{Error, MemberHandle, MemoryReservation};
 use kvorum_pki::recovery_key::BackupKey;
 use kvorum_proto::etcdserverpb::LeaseTimeToLiveRequest;
 use kvorum_proto::leasepb::Lease;
@@ -234,16 +234,18 @@ impl Archive {
             Err(_) => return false,
         };
 
+        let _memory = self.charge(&log);
+
         // The TTLs take a quorum, which may in turn need the space that this compaction frees.
         match attached_leases(&self.handle, &log).await {
             Ok(leases) => log.leases = leases,
             Err(error) => debug!(%error, "failed to query the TTLs of spooled leases"),
         }
-        self.add_to_spool(from, &log)
+        self.add_to_spool(from, log)
     }
 
     /// Returns `false` if the spool does not have the changes now.
-    fn add_to_spool(&self, from: i64, log: &ChangeLog) -> bool {
+    fn add_to_spool(&self, from: i64, log: ChangeLog) -> bool {
         let Some(last) = log.records.last() else {
             return false;
         };
@@ -376,7 +378,7 @@ impl History for Archive {
         };
 
         // The writer appends only what it has compared with this member's position, so it must find the same bytes again.
-        Ok(self.add_to_spool(from, &log).then_some(log.records))
+        Ok(self.add_to_spool(from, log.clone()).then_some(log.records))
     }
 
     async fn changes(&self, from: i64) -> Result<ChangeLog, Error> {
@@ -388,9 +390,17 @@ impl History for Archive {
         let mut log = self.stored_changes(from).await?;
         log.leases = attached_leases(&self.handle, &log).await?;
 
-        let sizes = log.records.iter().map(|record| record.kv.len());
-        self.local.lock().unrecorded_bytes += sizes.sum::<usize>();
+        self.local.lock().unrecorded_bytes += log.bytes();
         Ok(log)
+    }
+
+    /// The reserve covers a file of the usual size. The backups never wait for the rest, because a compaction that would
+    /// free memory may be waiting for them.
+    fn charge(&self, log: &ChangeLog) -> Option<MemoryReservation> {
+        let pool = self.handle.memory();
+        let bytes = log.bytes().checked_sub(FILE_BYTES)?;
+        pool.client()
+            .try_reserve_exact(bytes.min(pool.unused_bytes()))
     }
 
     async fn leases(&self) -> Option<LeaseTable> {

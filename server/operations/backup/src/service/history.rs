@@ -2,7 +2,7 @@
 
 use kvorum_core::backend::Record;
 use kvorum_core::mvcc::HistoryPosition;
-use kvorum_member::Error;
+use kvorum_member::{Error, MemoryReservation};
 use kvorum_types::Timestamp;
 
 use super::error::BackupError;
@@ -25,6 +25,11 @@ pub(super) trait History {
     /// Afterward, this member has them too.
     async fn fetch(&self, _from: i64) -> Result<Option<Vec<Record>>, BackupError> {
         Ok(None)
+    }
+
+    /// Counts the memory of changes that have been read against the member's limit, until the result is dropped.
+    fn charge(&self, _log: &ChangeLog) -> Option<MemoryReservation> {
+        None
     }
 
     /// Returns the leases that exist now, or `None` if they cannot be listed. It may lack some, but has no ended one.

@@ -99,20 +99,22 @@ async fn fetch_from(
     member: MemberId,
     from: i64,
 ) -> Result<Option<ChangeLog>, String> {
-    let mut content = Vec::new();
+    let (mut parts, mut offset) = (Vec::new(), 0);
     let revisions = loop {
-        let Some(part) = read(handle.clone(), member, from, content.len() as u64).await? else {
+        let Some(part) = read(handle.clone(), member, from, offset).await? else {
             return Ok(None);
         };
 
-        content.extend_from_slice(&part.content);
-        if part.content.is_empty() || content.len() as u64 >= part.file_bytes {
+        offset += part.content.len() as u64;
+        let is_last = part.content.is_empty() || offset >= part.file_bytes;
+        parts.push(part.content.into());
+        if is_last {
             break part.revisions;
         }
     };
 
     let mut log =
-        ChangeLog::decode(&content.into(), revisions).map_err(|error| error.to_string())?;
+        ChangeLog::decode(parts, revisions).map_err(|error| error.to_string())?;
     log.records.retain(|record| record.revision.main >= from);
     Ok(Some(log))
 }

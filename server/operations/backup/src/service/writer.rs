@@ -12,6 +12,7 @@ use kvorum_core::mvcc::HistoryPosition;
 use kvorum_member::{Error, SiteState, StateRows};
 use kvorum_pki::recovery_key::BackupKey;
 use kvorum_types::Timestamp;
+use object_store::PutPayload;
 
 use super::error::BackupError;
 use super::history::History;
@@ -129,7 +130,7 @@ impl Writer {
             writer.resume(branch.as_ref(), history).await?;
 
             let entry = writer.next_entry(history, EntryKind::Handover);
-            writer.append_encrypted(history, entry, &handover).await?;
+            writer.append_encrypted(history, entry, [handover]).await?;
             return Ok(writer);
         }
 
@@ -277,6 +278,7 @@ impl Writer {
         if log.records.is_empty() {
             return Ok(false);
         }
+        let _memory = history.charge(&log);
 
         let end = log
             .records
@@ -300,7 +302,7 @@ impl Writer {
             end: salted(end, history),
             ..self.next_entry(history, EntryKind::Changes)
         };
-        self.append_encrypted(history, entry, &log.encode()).await?;
+        self.append_encrypted(history, entry, log.encode()).await?;
         self.position = end;
         self.leases = leases;
         Ok(true)
@@ -324,7 +326,7 @@ impl Writer {
             add_proofs(&mut rows, key, history.cluster_id(), &entry)?;
         }
 
-        self.append_encrypted(history, entry, &encode_rows(rows))
+        self.append_encrypted(history, entry, [encode_rows(rows)])
             .await?;
         self.leases = leases;
         Ok(())
@@ -369,7 +371,7 @@ impl Writer {
             digest: snapshot.digest,
             ..self.next_entry(history, EntryKind::Snapshot)
         };
-        self.append(&history.keys()?, entry, Bytes::new()).await?;
+        self.append(&history.keys()?, entry, Vec::new()).await?;
         self.site
             .catalog
             .add_snapshot_file(snapshot.file, snapshot.bytes);
@@ -437,7 +439,7 @@ impl Writer {
         &mut self,
         history: &impl History,
         entry: Entry,
-        content: &[u8],
+        content: impl IntoIterator<Item: AsRef<[u8]>>,
     ) -> Result<(), BackupError> {
         let keys = history.keys()?;
         let mut recipients = keys.recipients();
@@ -452,7 +454,7 @@ impl Writer {
         self.append(
             &keys,
             Entry {
-                digest: Digest::of(&content),
+                digest: Digest::of_parts(&content),
                 ..entry
             },
             content,
@@ -465,14 +467,15 @@ impl Writer {
         &mut self,
         keys: &MemberKeys,
         entry: Entry,
-        content: Bytes,
+        content: Vec<Bytes>,
     ) -> Result<(), BackupError> {
         let folder = &self.site.folder;
         let entry = entry.signed(&keys.backup_key, folder.name());
         let file = BackupFile::Entry(entry);
 
-        folder.put(file, content.clone()).await?;
-        if folder.get(file).await? != content {
+        let digest = Digest::of_parts(&content);
+        folder.put(file, PutPayload::from_iter(content)).await?;
+        if folder.digest_of(file).await? != digest {
             // The file is corrupt, but its name is valid. Delete it, or the next writer would continue the chain after
             // it.
             folder.delete(&[file]).await?;

@@ -84,14 +84,21 @@ fn drain(receiver: &mpsc::Receiver<Vec<u8>>) -> Bytes {
     receiver.try_iter().collect::<Vec<_>>().concat().into()
 }
 
-/// Encrypts a file in memory.
+/// Encrypts the parts of a file in memory, and drops each before it takes the next.
 pub(crate) fn encrypt(
-    plaintext: &[u8],
+    plaintext: impl IntoIterator<Item: AsRef<[u8]>>,
     public_keys: &[PublicKey],
-) -> Result<Bytes, EncryptionError> {
+) -> Result<Vec<Bytes>, EncryptionError> {
     let mut encryptor = Encryptor::new(public_keys)?;
-    let head = encryptor.update(plaintext)?;
-    Ok([head, encryptor.finish()?].concat().into())
+    let mut ciphertext = Vec::new();
+    for part in plaintext {
+        let encrypted = encryptor.update(part.as_ref())?;
+        if !encrypted.is_empty() {
+            ciphertext.push(encrypted);
+        }
+    }
+    ciphertext.push(encryptor.finish()?);
+    Ok(ciphertext)
 }
 
 /// Decrypts a file in memory.
