@@ -29,6 +29,8 @@ pub struct Site {
     pub readers: DecryptionKeys,
     /// Names of the files that the key does not authenticate: planted, renamed, or written with another key.
     pub rejected: Vec<String>,
+    /// Listed files that count as missing, and are therefore not in the catalog.
+    pub(crate) corrupt: BTreeSet<BackupFile>,
 }
 
 impl Site {
@@ -44,7 +46,7 @@ impl Site {
         Ok(site)
     }
 
-    /// Lists only the files that are newer tha `summary`, unless they do not fit it. The result serves the writer and
+    /// Lists only the files that are newer than `summary`, unless they do not fit it. The result serves the writer and
     /// the inventory, but no restore.
     pub(crate) async fn open_recent(
         folder: BackupTarget,
@@ -79,6 +81,7 @@ impl Site {
             catalog: Catalog::default(),
             readers,
             rejected: Vec::new(),
+            corrupt: BTreeSet::new(),
         }
     }
 
@@ -97,6 +100,9 @@ impl Site {
         let mut unsigned = Vec::new();
         for (name, bytes) in self.folder.list(range).await? {
             match BackupFile::parse(&name) {
+                Some(file) if !self.folder.accepts(file, bytes) => {
+                    self.corrupt.insert(file);
+                }
                 Some(BackupFile::Snapshot(file)) => catalog.add_snapshot_file(file, bytes),
                 Some(BackupFile::Entry(entry)) if is_signed(&entry) => catalog.add(entry),
                 Some(BackupFile::Entry(entry)) => unsigned.push(entry),
@@ -141,10 +147,7 @@ impl Site {
                     continue;
                 }
                 // Another writer has pruned it since this catalog was listed.
-                Err(TargetError::Store {
-                    cause: object_store::Error::NotFound { .. },
-                    ..
-                }) => continue,
+                Err(error) if error.is_not_found() => continue,
                 Err(error) => {
                     self.folder.tolerate(error)?;
                     continue;
@@ -268,7 +271,11 @@ impl Site {
 
         let mut unmatched = Vec::new();
         for entry in branch.entries[shared..].iter().filter(is_changes) {
-            let records = self.changes(*entry).await?.records;
+            let records = match self.changes(*entry).await {
+                // The branch ends here. The writer has continued the previous entry, because it has found this one corrupt.
+                Err(TargetError::Altered(_)) => break,
+                log => log?.records,
+            };
             while unmatched.len() < records.len()
                 && let Some(file) = files.next()
             {

@@ -2,9 +2,11 @@
 //!
 //! Each site has its own folder in the target. Nothing here authenticates a name; see `site`. Start reading at
 //! [`BackupTarget`]. `config` says where a target is, `probe` tests the connection to it, `listing` lists its files,
-//! `transfer` streams snapshots, `s3` connects to a bucket, and `spool` keeps change logs locally while the target is unavailable.
+//! `known_files` tells which of them are corrupt, `transfer` streams snapshots, `s3` connects to a bucket, and `spool` keeps
+//! change logs locally while the target is unavailable.
 
 mod config;
+mod known_files;
 mod listing;
 mod probe;
 mod purpose;
@@ -33,6 +35,7 @@ use object_store::{GetOptions, ObjectStore, ObjectStoreExt as _, PutPayload};
 use crate::format::{BackupFile, ChangeLogError, EncryptionError};
 pub(crate) use config::S3Account;
 pub use config::{AllowedPaths, S3Config, TargetConfig};
+pub(crate) use known_files::{CorruptFile, KnownFiles};
 pub(crate) use listing::NameRange;
 pub(crate) use purpose::Purpose;
 pub(crate) use transfer::Upload;
@@ -114,6 +117,16 @@ pub enum TargetError {
 }
 
 impl TargetError {
+    pub(crate) const fn is_not_found(&self) -> bool {
+        matches!(
+            self,
+            Self::Store {
+                cause: object_store::Error::NotFound { .. },
+                ..
+            }
+        )
+    }
+
     /// Returns the error for a site's folder that has existed, but cannot be accessed now.
     pub(crate) fn lost_folder(dir: &FilePath, cause: io::Error) -> Self {
         let dir = dir.to_owned();
@@ -164,6 +177,9 @@ pub struct BackupTarget {
     display_name: String,
     /// Member whose data is on the same file system, and has priority there.
     shared_with: Option<MemberHandle>,
+    known: Arc<KnownFiles>,
+    /// Whether a corrupt file counts as missing. Not for a restore, which would then silently end earlier.
+    hides_corrupt_files: bool,
     purpose: Purpose,
 }
 
@@ -205,6 +221,8 @@ impl BackupTarget {
                 is_sorted: !s3::is_directory_bucket(bucket),
                 display_name,
                 shared_with: None,
+                known: Arc::default(),
+                hides_corrupt_files: false,
                 purpose,
             });
         }
@@ -227,6 +245,8 @@ impl BackupTarget {
             is_sorted: false,
             display_name,
             shared_with: None,
+            known: Arc::default(),
+            hides_corrupt_files: false,
             purpose,
         })
     }
@@ -242,6 +262,8 @@ impl BackupTarget {
             is_sorted: true,
             display_name: "memory".to_owned(),
             shared_with: None,
+            known: Arc::default(),
+            hides_corrupt_files: false,
             purpose: Purpose::Member,
         }
     }
@@ -267,6 +289,30 @@ impl BackupTarget {
     /// Makes writes fail that would take the disk space which the store of this member needs.
     pub(crate) fn leave_space_for(&mut self, member: MemberHandle) {
         self.shared_with = Some(member);
+    }
+
+    /// Makes the files that are corrupt according to `known` count as missing.
+    pub(crate) fn hide_corrupt_files(&mut self, known: Arc<KnownFiles>) {
+        self.known = known;
+        self.hides_corrupt_files = true;
+    }
+
+    pub(crate) fn known(&self) -> &KnownFiles {
+        &self.known
+    }
+
+    /// Returns `false` if a file that is listed with this size counts as missing.
+    pub(crate) fn accepts(&self, file: BackupFile, bytes: u64) -> bool {
+        !self.hides_corrupt_files || self.known.accepts(file, bytes)
+    }
+
+    /// Returns `true` if other files may be readable after this error. A bucket fails as a whole, but a disk also in parts.
+    pub(crate) const fn is_fault_of_file(&self, error: &TargetError) -> bool {
+        match error {
+            TargetError::Altered(_) => true,
+            TargetError::Store { .. } => self.directory.is_some() || error.is_not_found(),
+            _ => false,
+        }
     }
 
     /// Returns the error that pauses the backups for the store's sake, or `None` if this target is on another disk.
@@ -351,16 +397,17 @@ impl BackupTarget {
     }
 
     /// Writes a small file.
-    pub(crate) async fn put(&self, file: BackupFile, content: impl Into<PutPayload>) -> Result<(), TargetError> {
+    pub(crate) async fn put(
+        &self,
+        file: BackupFile,
+        content: impl Into<PutPayload>,
+    ) -> Result<(), TargetError> {
         let content = content.into();
         self.check_exists().await?;
         self.check_space(content.content_length())?;
 
         let written = self
-            .unless_stalled(
-                STALL_TIMEOUT,
-                self.store.put(&self.path(file), content),
-            )
+            .unless_stalled(STALL_TIMEOUT, self.store.put(&self.path(file), content))
             .await?;
         written
             .map(drop)
@@ -386,6 +433,8 @@ impl BackupTarget {
                 Err(cause) => return Err(self.store_error(cause)),
             }
         }
+
+        files.iter().for_each(|file| self.known.forget(*file));
         Ok(())
     }
 
@@ -395,6 +444,14 @@ impl BackupTarget {
         self.unless_stalled(STALL_TIMEOUT, read)
             .await?
             .map_err(|cause| self.file_error(file, cause))
+    }
+
+    /// Returns the size of a file in bytes.
+    pub(crate) async fn size_of(&self, file: BackupFile) -> Result<u64, TargetError> {
+        let found = self
+            .unless_stalled(STALL_TIMEOUT, self.store.head(&self.path(file)))
+            .await?;
+        Ok(found.map_err(|cause| self.file_error(file, cause))?.size)
     }
 
     /// Reads a part of a file, which must start before its end. Also returns the size of the whole file.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use object_store::multipart::MultipartStore as _;
-use object_store::{MultipartUpload, ObjectStoreExt as _, WriteMultipart};
+use object_store::{GetOptions, GetRange, MultipartUpload, ObjectStoreExt as _, WriteMultipart};
 use tokio::sync::mpsc;
 
 use super::s3::BucketUpload;
@@ -73,19 +73,34 @@ impl BackupTarget {
         }
     }
 
-    /// Reads a file, and keeps only its digest.
-    pub(crate) async fn digest_of(&self, file: BackupFile) -> Result<u128, TargetError> {
-        let read = async {
-            let mut content = self.store.get(&self.path(file)).await?.into_stream();
-            let mut digest = Digest::new();
-            while let Some(part) = content.try_next().await? {
-                digest.update(&part);
-            }
-            Ok(digest.finish())
+    /// Passes the content of a file to `visit`, in parts. An `offset` other than 0 must lie before its end.
+    pub(crate) async fn read_from(
+        &self,
+        file: BackupFile,
+        offset: u64,
+        mut visit: impl FnMut(&[u8]),
+    ) -> Result<(), TargetError> {
+        let store_error = |cause| self.file_error(file, cause);
+        let options = GetOptions {
+            range: (offset > 0).then_some(GetRange::Offset(offset)),
+            ..GetOptions::default()
         };
-        self.unless_stalled(STALL_TIMEOUT, read)
+        let response = self
+            .unless_stalled(
+                STALL_TIMEOUT,
+                self.store.get_opts(&self.path(file), options),
+            )
+            .await?;
+
+        let mut content = response.map_err(store_error)?.into_stream();
+        while let Some(part) = self
+            .unless_stalled(STALL_TIMEOUT, content.try_next())
             .await?
-            .map_err(|cause| self.file_error(file, cause))
+            .map_err(store_error)?
+        {
+            visit(&part);
+        }
+        Ok(())
     }
 
     /// Downloads a file, checks that it has `digest`, and decrypts it to `copy`. After an error, `copy` is garbage.

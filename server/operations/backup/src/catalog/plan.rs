@@ -20,6 +20,15 @@ pub enum RestorePoint {
 }
 
 impl RestorePoint {
+    /// Returns `true` if an entry does not start after this point.
+    fn includes(self, entry: &Entry) -> bool {
+        match self {
+            Self::Latest => true,
+            Self::Revision(target) => entry.revision <= target,
+            Self::Time(target) => entry.time <= target,
+        }
+    }
+
     /// Returns the last revision to restore from the last change log of a plan.
     pub(crate) fn end_in(self, file: Entry, log: &ChangeLog) -> i64 {
         match self {
@@ -151,6 +160,43 @@ impl Catalog {
         )
     }
 
+    /// Returns a plan for the same point that starts from the previous snapshot, if the timeline has one.
+    pub(crate) fn plan_before(&self, plan: &RestorePlan) -> Option<RestorePlan> {
+        let timeline = self.timeline_of(plan)?;
+        let earlier = timeline.snapshots.iter().copied();
+        let earlier = earlier.take_while(|snapshot| *snapshot != plan.snapshot);
+        let snapshot = earlier
+            .filter(|snapshot| snapshot.revision <= plan.snapshot.revision)
+            .last()?;
+
+        let between = snapshot.revision + 1..=plan.snapshot.revision;
+        let mut changes: Vec<Entry> = timeline.of_kind(EntryKind::Changes).collect();
+        changes.retain(|entry| between.contains(&entry.end.revision));
+        changes.extend(&plan.changes);
+
+        Some(RestorePlan {
+            snapshot,
+            changes,
+            state: timeline.state_at(plan.point, snapshot),
+            ..*plan
+        })
+    }
+
+    /// Returns the snapshot from which a plan would start if its file were not missing.
+    pub(crate) fn missing_snapshot(&self, plan: &RestorePlan) -> Option<Entry> {
+        let timeline = self.timeline_of(plan)?;
+        let mut snapshots = timeline.of_kind(EntryKind::Snapshot);
+        let last = snapshots.rfind(|entry| plan.point.includes(entry))?;
+        (!self.snapshots.contains_key(&last.snapshot_file())).then_some(last)
+    }
+
+    /// The parts of a chain with a gap have the same ID, but not the same snapshots.
+    pub(crate) fn timeline_of(&self, plan: &RestorePlan) -> Option<Timeline> {
+        self.timelines().into_iter().find(|timeline| {
+            timeline.id == plan.timeline && timeline.snapshots.contains(&plan.snapshot)
+        })
+    }
+
     /// Checks that no step of a clock concerns a time in a timeline.
     ///
     /// # Errors
@@ -189,13 +235,27 @@ impl Catalog {
 }
 
 impl Timeline {
-    fn plan(&self, point: RestorePoint) -> Option<RestorePlan> {
-        let is_before = |revision, time| match point {
-            RestorePoint::Latest => true,
-            RestorePoint::Revision(target) => revision <= target,
-            RestorePoint::Time(target) => time <= target,
+    /// Returns the entries that a restore of the latest state reads: the snapshot, and then the others, oldest first.
+    pub(crate) fn latest_files(&self) -> Vec<Entry> {
+        let Some(mut plan) = self.plan(RestorePoint::Latest) else {
+            return Vec::new();
         };
-        let is_entry_before = |entry: &Entry| is_before(entry.revision, entry.time);
+
+        plan.changes.extend(plan.state);
+        plan.changes.sort();
+        plan.changes.insert(0, plan.snapshot);
+        plan.changes
+    }
+
+    /// Returns the last state at or before a point, unless `snapshot` is newer.
+    fn state_at(&self, point: RestorePoint, snapshot: Entry) -> Option<Entry> {
+        self.of_kind(EntryKind::State)
+            .rfind(|state| point.includes(state))
+            .filter(|state| state.order > snapshot.order || state.time >= snapshot.time)
+    }
+
+    fn plan(&self, point: RestorePoint) -> Option<RestorePlan> {
+        let is_entry_before = |entry: &Entry| point.includes(entry);
         let snapshot = self.snapshots.iter().copied().rfind(is_entry_before)?;
 
         let end = self.end();
@@ -215,17 +275,12 @@ impl Timeline {
             .map_or(0, |last| last + 1);
         changes.truncate(before + usize::from(matches!(point, RestorePoint::Time(_))));
 
-        let state = self
-            .of_kind(EntryKind::State)
-            .rfind(is_entry_before)
-            .filter(|state| state.order > snapshot.order || state.time >= snapshot.time);
-
         is_covered.then_some(RestorePlan {
             timeline: self.id,
             point,
             snapshot,
             changes,
-            state,
+            state: self.state_at(point, snapshot),
         })
     }
 }

@@ -251,6 +251,21 @@ mod tests {
     }
 
     #[test]
+    fn encoding_frees_each_record_before_the_next() {
+        let (mut log, _) = log();
+        let values = [1, 2, 3].map(|byte| Bytes::from(vec![byte; 100]));
+        for (record, value) in log.records.iter_mut().zip(&values) {
+            record.kv = value.clone();
+        }
+
+        let count_freed = |_| values.iter().filter(|value| value.is_unique()).count();
+        assert_eq!(
+            Vec::from_iter(log.encode().map(count_freed)),
+            [0, 1, 2, 3, 3]
+        );
+    }
+
+    #[test]
     fn detects_truncation_and_bit_flips() {
         let (log, name) = log();
         let file = Bytes::from_iter(log.encode().flatten());

@@ -86,6 +86,12 @@ fn truncate(hash: &[u8]) -> u128 {
 #[derive(Clone)]
 pub(crate) struct Digest(Context);
 
+impl Default for Digest {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Digest {
     pub(crate) fn new() -> Self {
         Self(Context::new(&SHA256))
@@ -208,6 +214,14 @@ pub enum BackupFile {
 }
 
 impl BackupFile {
+    /// Returns the time at which the cluster had the file's content.
+    pub(crate) const fn time(&self) -> Timestamp {
+        match self {
+            Self::Entry(entry) => entry.time,
+            Self::Snapshot(file) => file.time,
+        }
+    }
+
     /// Parses a file name, without authenticating it. Returns `None` if it is not the name of a backup file.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {

@@ -1,5 +1,6 @@
 //! Opens the site's folder and timeline, and keeps the records that say where the backups are.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use kvorum_admin_api::backups::LostPeriod;
@@ -114,6 +115,13 @@ impl BackupTask {
                 "ignoring backup files that are not authenticated"
             );
         }
+        if let Some(last) = writer.site.corrupt.last() {
+            warn!(
+                last = writer.site.folder.location(*last),
+                files = writer.site.corrupt.len(),
+                "ignoring corrupt backup files"
+            );
+        }
         info!(
             location = self.config.target,
             timeline,
@@ -213,6 +221,10 @@ impl BackupTask {
         };
         let (mut folder, is_on_data_disk) = access_target(self.config.target.clone(), open).await?;
 
+        let known = self.known_files.take();
+        let known = known.unwrap_or_else(|| self.recorded_files());
+        folder.hide_corrupt_files(Arc::clone(self.known_files.insert(known)));
+
         self.status.set_on_data_disk(is_on_data_disk);
         if is_on_data_disk {
             folder.leave_space_for(self.handle.clone());
@@ -242,9 +254,20 @@ impl BackupTask {
             return;
         };
 
-        match self.inspection.collect(writer).await {
+        let Some(findings) = self.inspection.collect(writer).await else {
+            return;
+        };
+        if findings.has_ended_round {
+            self.last_round = Some(self.handle.time().now);
+        }
+        self.record_integrity().await;
+
+        match findings.comparison {
             Some(Comparison::IsMissingFiles) => {
-                warn!(location = self.config.target, "backup files are missing");
+                warn!(
+                    location = self.config.target,
+                    "backup files are missing or corrupt"
+                );
             }
             // Someone may have put the missing files back.
             Some(Comparison::HasMore) if self.status.has_losses() => {}
@@ -330,7 +353,13 @@ impl BackupTask {
         let new_losses = add_losses(&mut inventory, &earlier, &present);
         self.status.set_files(Some(folder), inventory.clone());
         self.summary = writer.site.catalog.condense(writer.head);
+        if let Some(summary) = &self.summary {
+            let known = writer.site.folder.known();
+            known.set_recent_from(summary.recent_from);
+        }
 
+        // This comes first, because the inventory no longer has the size of a corrupt snapshot.
+        self.record_integrity().await;
         for period in new_losses {
             self.report_loss(period).await;
         }

@@ -1,16 +1,18 @@
-//! Notices files that have disappeared from the target. It runs beside the writer, and downloads no backup.
+//! Notices files that have disappeared from the target, or are corrupt. It runs beside the writer.
 //!
-//! The files that the latest restore starts and ends with are looked up every minute. All files are listed if one of those is
-//! missing, after a start, with each requested snapshot, and daily. What a difference costs is for `losses` to say.
+//! The files that the latest restore starts and ends with are looked up every minute, and all that it needs are read again in
+//! rounds; see `rereading`. All files are listed if one of those is missing or corrupt, after a start, with each requested
+//! snapshot, and daily. A listing leaves out the corrupt files, and what that costs is for `losses` to say.
 
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use kvorum_pki::recovery_key::BackupKey;
+use kvorum_types::Timestamp;
 use tokio::task::JoinHandle;
 use tracing::{debug, warn};
 
-use super::error::BackupError;
+use super::rereading::{Rereading, RoundCost};
 use super::writer::Writer;
 use crate::backup_target::{BackupTarget, NameRange, TargetError};
 use crate::catalog::{Comparison, FileIndex};
@@ -19,20 +21,49 @@ use crate::format::{BackupFile, Entry, EntryKind};
 const LOOKUP_INTERVAL: Duration = Duration::from_mins(1);
 const FULL_LISTING_INTERVAL: Duration = Duration::from_hours(24);
 
+/// What decides whether a round of reading is due.
+#[derive(Clone, Copy)]
+pub(super) struct RoundSchedule {
+    pub(super) now: Timestamp,
+    /// End of the last round of any member.
+    pub(super) last_round: Timestamp,
+    pub(super) snapshot_interval: Duration,
+}
+
+/// Result of an inspection.
+pub(super) struct Findings {
+    /// How the files differ from the writer's catalog, if they were listed.
+    pub(super) comparison: Option<Comparison>,
+    pub(super) has_ended_round: bool,
+}
+
+/// The files that were listed, or `None` if no listing was needed.
+type Listed = Result<Option<FileIndex>, TargetError>;
+
 /// Schedule and progress of the inspections.
 pub(super) struct Inspection {
-    /// Its result is `None` if no listing was needed.
-    job: Option<JoinHandle<Result<Option<FileIndex>, TargetError>>>,
+    /// It has `rereading` while it runs.
+    job: Option<JoinHandle<(Rereading, Listed)>>,
+    rereading: Rereading,
     next_start: Instant,
     next_listing: Instant,
+    /// Whether no round has been considered since the start or the last request.
+    is_first: bool,
+    is_in_round: bool,
+    /// Whether an administrator may have repaired the corrupt files.
+    is_requested: bool,
 }
 
 impl Default for Inspection {
     fn default() -> Self {
         Self {
             job: None,
+            rereading: Rereading::default(),
             next_start: Instant::now(),
             next_listing: Instant::now(),
+            is_first: true,
+            is_in_round: false,
+            is_requested: false,
         }
     }
 }
@@ -48,90 +79,152 @@ impl Inspection {
         if let Some(job) = self.job.take() {
             job.abort();
         }
+        self.rereading = Rereading::default();
+        self.is_in_round = false;
     }
 
-    /// Makes a listing of all files due.
+    /// Makes a listing of all files due, and reads the corrupt ones again.
     pub(super) fn request(&mut self) {
         *self = Self::default();
+        self.is_requested = true;
     }
 
-    /// Starts an inspection if one is due. `snapshot` is the newest one of the writer's timeline.
-    pub(super) fn start(&mut self, writer: &Writer, snapshot: Option<Entry>, key: &BackupKey) {
+    #[cfg(test)]
+    pub(super) fn skip_wait(&mut self) {
+        self.next_start = Instant::now();
+    }
+
+    pub(super) fn is_due(&self) -> bool {
+        self.job.is_none() && self.next_start <= Instant::now()
+    }
+
+    /// Starts an inspection. Without a `schedule`, no round begins.
+    pub(super) fn start(
+        &mut self,
+        writer: &Writer,
+        key: &BackupKey,
+        schedule: Option<RoundSchedule>,
+    ) {
         let now = Instant::now();
-        if self.job.is_some() || now < self.next_start {
-            return;
+
+        // A due listing comes first, because its result must not wait for a round.
+        let is_listing_due = self.next_listing <= now;
+        let needed = writer.latest_files();
+        let (folder, key) = (writer.site.folder.clone(), key.clone());
+        if !is_listing_due && let Some(schedule) = schedule {
+            self.begin_round(&folder, &needed, schedule);
         }
         self.next_start = now + LOOKUP_INTERVAL;
 
-        let mut essential = Vec::from_iter(snapshot.as_ref().map(Entry::content));
-        essential.extend(
-            snapshot
-                .into_iter()
-                .chain(writer.head)
-                .map(BackupFile::Entry),
-        );
-        let is_due = self.next_listing <= now;
-        let (folder, key) = (writer.site.folder.clone(), key.clone());
+        let ends = Vec::from_iter(needed.first().into_iter().chain(needed.last()));
+        let contents = Vec::from_iter(ends.iter().map(|entry| entry.content()));
+        let entries = ends.into_iter().copied().chain(writer.head);
+        let mut essential = Vec::from_iter(entries.map(BackupFile::Entry).chain(contents.clone()));
+        essential.sort();
+        essential.dedup();
+
         let index = FileIndex::new(&writer.site.catalog);
+        let mut rereading = std::mem::take(&mut self.rereading);
+        let (deadline, is_requested) = (self.next_start, self.is_requested);
 
         self.job = Some(tokio::spawn(async move {
-            if is_due || is_any_missing(&folder, &essential).await {
-                list(&folder, &key, index).await.map(Some)
-            } else {
-                Ok(None)
-            }
+            let inspect = async {
+                let needs_listing = is_listing_due
+                    || is_any_missing(&folder, &essential).await
+                    || rereading.advance(&folder, &contents, deadline).await?;
+                if !needs_listing {
+                    return Ok(None);
+                }
+
+                let (index, mut corrupt) = list(&folder, &key, index).await?;
+                corrupt.retain(|entry| is_requested || folder.known().is_replaced(entry.content()));
+                rereading.add(corrupt);
+                Ok(Some(index))
+            };
+            let listed = inspect.await;
+            (rereading, listed)
         }));
     }
 
-    /// Returns how the files differ from the writer's catalog, if a listing has finished.
-    pub(super) async fn collect(&mut self, writer: &Writer) -> Option<Comparison> {
-        let job = self.job.take_if(|job| job.is_finished())?;
-        let result = job.await.map_err(BackupError::from);
+    fn begin_round(&mut self, folder: &BackupTarget, needed: &[Entry], schedule: RoundSchedule) {
+        let Some(snapshot) = needed.first().filter(|_| !self.is_in_round) else {
+            return;
+        };
 
-        match result.and_then(|listed| Ok(listed?)) {
-            Ok(files) => {
-                let comparison = writer.site.catalog.compare(&files?);
-                self.next_listing = Instant::now() + FULL_LISTING_INTERVAL;
-                Some(comparison)
-            }
-            Err(error) => {
-                warn!(%error, "failed to list the backup files; retrying");
-                None
-            }
+        // The snapshot was read when it was saved. The distance, because the clock may have been set back.
+        let [since_round, since_snapshot] =
+            [schedule.last_round, snapshot.time].map(|time| schedule.now.distance(time));
+        let cost = RoundCost::of(folder, needed);
+        let is_due = since_round.min(since_snapshot) >= cost.interval(schedule.snapshot_interval);
+
+        if (std::mem::take(&mut self.is_first) && cost.is_small()) || is_due {
+            self.rereading.add(needed.iter().copied());
+            self.is_in_round = true;
         }
+    }
+
+    /// Returns the result of an inspection that has ended.
+    pub(super) async fn collect(&mut self, writer: &Writer) -> Option<Findings> {
+        let job = self.job.take_if(|job| job.is_finished())?;
+        let Ok((rereading, listed)) = job.await else {
+            self.cancel();
+            return None;
+        };
+        self.rereading = rereading;
+
+        let mut findings = Findings {
+            has_ended_round: self.rereading.is_done() && std::mem::take(&mut self.is_in_round),
+            comparison: None,
+        };
+        match listed {
+            Ok(Some(files)) => {
+                let now = Instant::now();
+                // The lookups and the round have waited for a listing that was due.
+                if self.next_listing <= now {
+                    self.next_start = now;
+                }
+                self.next_listing = now + FULL_LISTING_INTERVAL;
+                self.is_requested = false;
+                findings.comparison = Some(writer.site.catalog.compare(&files));
+            }
+            Ok(None) => {}
+            Err(error) => warn!(%error, "failed to inspect the backup files; retrying"),
+        }
+        Some(findings)
     }
 }
 
 async fn is_any_missing(folder: &BackupTarget, files: &[BackupFile]) -> bool {
     for file in files {
-        // The entry of a snapshot is an empty file, which has no first byte.
-        let found = match file {
-            BackupFile::Entry(entry) if entry.kind == EntryKind::Snapshot => {
-                folder.get(*file).await.map(drop)
-            }
-            _ => folder.get_part(*file, 0..1).await.map(drop),
-        };
-
-        match found {
-            Ok(()) => {}
-            Err(TargetError::Store {
-                cause: object_store::Error::NotFound { .. },
-                ..
-            }) => return true,
+        match folder.size_of(*file).await {
+            Ok(bytes) if folder.accepts(*file, bytes) => {}
+            Ok(_) => return true,
+            Err(error) if error.is_not_found() => return true,
             Err(error) => debug!(%error, "failed to look up a backup file"),
         }
     }
     false
 }
 
+/// Adds all intact files to `index`. Also returns the entries whose content is known to be corrupt.
 async fn list(
     folder: &BackupTarget,
     key: &BackupKey,
     mut index: FileIndex,
-) -> Result<FileIndex, TargetError> {
-    let add = |name: String, _| {
+) -> Result<(FileIndex, Vec<Entry>), TargetError> {
+    // Whether the snapshot of an entry is corrupt may show only later in the listing.
+    let mut suspects = Vec::new();
+    let add = |name: String, bytes| {
         if let Some(file) = BackupFile::parse(&name) {
-            index.add(file, |entry| entry.signed(key, folder.name()) == *entry);
+            let is_intact = folder.accepts(file, bytes);
+            if is_intact {
+                index.add(file, |entry| entry.signed(key, folder.name()) == *entry);
+            }
+            if let BackupFile::Entry(entry) = file
+                && (!is_intact || entry.kind == EntryKind::Snapshot)
+            {
+                suspects.push(entry);
+            }
         }
         ControlFlow::Continue(())
     };
@@ -139,5 +232,6 @@ async fn list(
 
     // A disk that is not mounted has not lost its files.
     folder.check_exists().await?;
-    Ok(index)
+    suspects.retain(|entry| folder.known().has_fault(entry.content()));
+    Ok((index, suspects))
 }

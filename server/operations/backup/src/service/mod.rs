@@ -11,7 +11,8 @@
 //! | `connect` | opens the site's folder and timeline |
 //! | `handle`, `lifecycle` | API for the console; start, reconfiguration and stop |
 //! | `history`, `replaced_history` | what the writer reads: of this cluster, and of one that a forced recovery has replaced |
-//! | `inspection`, `losses` | notices missing files, and decides which periods are lost |
+//! | `inspection`, `rereading`, `losses` | notices missing and corrupt files, and decides which periods are lost |
+//! | `integrity_record` | replicates which files are corrupt |
 //! | `records` | replicates what is saved, and what is offered |
 //! | `summary_record` | replicates what a member needs to list only the recent files |
 //! | `missed_access` | withholds the access that has ended in states that the cluster has missed |
@@ -31,6 +32,7 @@ mod error;
 mod handle;
 mod history;
 mod inspection;
+mod integrity_record;
 mod lifecycle;
 mod losses;
 mod marks;
@@ -40,6 +42,7 @@ mod peer_spools;
 mod pruning;
 mod records;
 mod replaced_history;
+mod rereading;
 mod saved_snapshot;
 mod settings;
 mod site_folder;
@@ -54,10 +57,11 @@ use std::time::{Duration, Instant};
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::{Error, MemberHandle, StateRows};
 use kvorum_pki::recovery_key::BackupKey;
+use kvorum_types::Timestamp;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-use crate::backup_target::BackupTarget;
+use crate::backup_target::{BackupTarget, KnownFiles};
 use crate::catalog::CatalogSummary;
 use crate::format::{BackupFile, Entry, undated_row};
 use archive::Archive;
@@ -100,7 +104,7 @@ struct SnapshotUpload {
     job: Option<JoinHandle<Result<UploadedSnapshot, BackupError>>>,
     /// Snapshot that waits for its entry. It is kept, because its upload may have taken hours.
     uploaded: Option<UploadedSnapshot>,
-    /// Whether the newest snapshot has disappeared from the target, or precedes the recovery key.
+    /// Whether the newest snapshot has disappeared from the target, is corrupt, or precedes the recovery key.
     is_missing: bool,
     /// Separate from the target's backoff, as snapshots can fail while the target works.
     backoff: Backoff,
@@ -130,6 +134,10 @@ struct BackupTask {
     /// Whether the last pruning has stopped at its time limit.
     is_pruning: bool,
     inspection: Inspection,
+    /// What is known about the content of the files, once this member has opened the target as their writer.
+    known_files: Option<Arc<KnownFiles>>,
+    /// When this member has last ended a round of reading them.
+    last_round: Option<Timestamp>,
     access: AccessCheck,
     /// Whether this member was responsible for backups at the last tick.
     was_responsible: bool,
@@ -172,6 +180,8 @@ impl BackupTask {
             snapshot: SnapshotUpload::default(),
             is_pruning: false,
             inspection: Inspection::default(),
+            known_files: None,
+            last_round: None,
             access: AccessCheck::default(),
             was_responsible: false,
             paused_listing: None,
@@ -206,6 +216,7 @@ impl BackupTask {
             self.archive.set_responsible(is_responsible);
             self.cancel_snapshot();
             self.inspection.cancel();
+            (self.known_files, self.last_round) = (None, None);
             if is_responsible {
                 self.report_last_known();
             }
@@ -267,9 +278,9 @@ impl BackupTask {
         }
         self.start_snapshot(is_requested);
 
-        if let Some(timeline) = &self.timeline {
-            let newest = timeline.snapshots.last().copied();
-            self.inspection.start(&timeline.writer, newest, &self.key);
+        if let Some(timeline) = self.timeline.as_ref().filter(|_| self.inspection.is_due()) {
+            let schedule = self.round_schedule();
+            self.inspection.start(&timeline.writer, &self.key, schedule);
         }
     }
 

@@ -82,9 +82,12 @@ impl BackupTask {
     pub(super) async fn list_target(&self) -> Result<Site, BackupError> {
         let name = site_name(&self.handle).ok_or(BackupError::UnknownFolder)?;
         let target = open_target(self.config.target_config()).await?;
+        let mut folder = target.folder(&name);
+        folder.hide_corrupt_files(self.recorded_files());
+
         let summary = self.latest_summary();
         Ok(Site::open_recent(
-            target.folder(&name),
+            folder,
             &self.key,
             self.archive.keys()?.readers(),
             summary.as_ref(),

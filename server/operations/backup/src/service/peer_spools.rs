@@ -113,8 +113,7 @@ async fn fetch_from(
         }
     };
 
-    let mut log =
-        ChangeLog::decode(parts, revisions).map_err(|error| error.to_string())?;
+    let mut log = ChangeLog::decode(parts, revisions).map_err(|error| error.to_string())?;
     log.records.retain(|record| record.revision.main >= from);
     Ok(Some(log))
 }

@@ -255,6 +255,15 @@ impl Writer {
         own.flat_map(|timeline| timeline.snapshots).collect()
     }
 
+    /// Returns what a restore of the latest state reads: the snapshot, and then the other entries, oldest first.
+    pub(super) fn latest_files(&self) -> Vec<Entry> {
+        let catalog = &self.site.catalog;
+        let mut timelines = catalog.timelines().into_iter();
+        let own = timelines.find(|timeline| Some(timeline.head()) == self.head);
+        let listed = own.filter(|own| catalog.has_recent_entries_of(own));
+        listed.map_or_else(Vec::new, |own| own.latest_files())
+    }
+
     /// Returns `true` if the recovery key was replaced after the last snapshot. Whoever has the old key may have forged that one.
     pub(super) fn lacks_snapshot_for_key(&self) -> bool {
         let mut entries = self.site.catalog.entries();
@@ -372,9 +381,12 @@ impl Writer {
             ..self.next_entry(history, EntryKind::Snapshot)
         };
         self.append(&history.keys()?, entry, Vec::new()).await?;
-        self.site
-            .catalog
-            .add_snapshot_file(snapshot.file, snapshot.bytes);
+
+        let Site {
+            folder, catalog, ..
+        } = &mut self.site;
+        folder.known().set_intact(entry.content(), snapshot.bytes);
+        catalog.add_snapshot_file(snapshot.file, snapshot.bytes);
         Ok(())
     }
 
@@ -395,6 +407,8 @@ impl Writer {
         loop {
             let mut expired = self.site.catalog.expired(since, now);
             let unlisted = self.site.catalog.keep_listed(&mut expired);
+            let corrupt = self.site.corrupt.iter();
+            expired.extend(corrupt.filter(|file| file.time() < since));
 
             // A file that outlasts a later one would be cut off from its chain, so each deletion waits for the previous
             // one.
@@ -406,6 +420,7 @@ impl Writer {
                 self.site.folder.delete(files).await?;
                 for file in files {
                     self.site.catalog.remove(*file);
+                    self.site.corrupt.remove(file);
                 }
             }
 
@@ -474,14 +489,20 @@ impl Writer {
         let file = BackupFile::Entry(entry);
 
         let digest = Digest::of_parts(&content);
-        folder.put(file, PutPayload::from_iter(content)).await?;
-        if folder.digest_of(file).await? != digest {
+        let content = PutPayload::from_iter(content);
+        let bytes = content.content_length() as u64;
+        folder.put(file, content).await?;
+
+        let mut found = Digest::new();
+        folder.read_from(file, 0, |part| found.update(part)).await?;
+        if found.finish() != digest {
             // The file is corrupt, but its name is valid. Delete it, or the next writer would continue the chain after
             // it.
             folder.delete(&[file]).await?;
             return Err(BackupError::ContentMismatch(folder.location(file)));
         }
 
+        folder.known().set_intact(file, bytes);
         self.site.catalog.add(entry);
         self.head = Some(entry);
         Ok(())

@@ -96,7 +96,9 @@ fn round_trips_any_size_with_any_recipient() {
 fn detects_truncation_and_bit_flips() {
     let key = PrivateKey::generate();
     let keys = private(&[&key]);
-    let file = encrypt([b"greeting"], &[key.public_key()]).expect("encrypts").concat();
+    let file = encrypt([b"greeting"], &[key.public_key()])
+        .expect("encrypts")
+        .concat();
     assert_eq!(decrypt(&file, &keys), Ok(Bytes::from_static(b"greeting")));
 
     for offset in 0..file.len() {
@@ -118,7 +120,11 @@ fn distinguishes_failure_causes() {
 
     let key = PrivateKey::generate();
     let keys = private(&[&key]);
-    let encrypted = |size| encrypt([pattern(size)], &[key.public_key()]).expect("encrypts").concat();
+    let encrypted = |size| {
+        encrypt([pattern(size)], &[key.public_key()])
+            .expect("encrypts")
+            .concat()
+    };
     let file = &encrypted(2 * CHUNK_BYTES)[..];
 
     let mut flipped = file.to_vec();
