@@ -93,6 +93,44 @@ fn next_snapshot_aborts_an_interrupted_upload() {
 }
 
 #[test]
+fn corrupt_snapshot_in_a_bucket_is_skipped_and_no_longer_offered() {
+    let (dir, server) = (TestDir::new("corrupt-object"), S3Server::start());
+    let mut member = start_member(&dir, &server);
+    set_up(&member, BUCKET);
+    member.run_ok(&["put", "greeting", "hello"]);
+    member.run_ok(&["backup", "now"]);
+    member.stop();
+
+    let mut bucket = server.bucket();
+    let mut objects = bucket.objects.iter_mut();
+    let newest = objects.rfind(|(key, _)| key.ends_with(".db.gz.age"));
+    let (key, content) = newest.expect("a snapshot");
+    let name = key.rsplit('/').next().expect("has a name").to_owned();
+    *content.last_mut().expect("is not empty") ^= 1;
+    drop(bucket);
+
+    let dry_run = || {
+        let mut command = drill(&dir, BUCKET);
+        succeeded(&output(command.arg("--json").envs(server.environment()))).expect("restores")
+    };
+    let report = dry_run();
+    assert!(
+        report.contains(&format!("{name}: the file is corrupt")),
+        "{report}"
+    );
+    assert!(report.contains(r#""keys": 1"#), "{report}");
+
+    member.start();
+    member.wait_log(|line| line.contains("backup file is corrupt") && line.contains(&name));
+    until(|| match dry_run() {
+        report if report.contains(&name) => Err(report),
+        _ => Ok(()),
+    });
+    let listed = member.run_ok(&["backup", "list", "--json"]);
+    assert!(!listed.contains(&name), "{listed}");
+}
+
+#[test]
 fn restore_outlasts_throttling_and_odd_keys_on_few_connections() {
     let (dir, server) = (TestDir::new("throttled"), S3Server::start());
     let mut member = start_member(&dir, &server);

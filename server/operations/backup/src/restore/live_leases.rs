@@ -44,9 +44,7 @@ pub(super) fn state_after(catalog: &Catalog, plan: &RestorePlan, revision: i64) 
         RestorePoint::Revision(_) | RestorePoint::Latest => state.revision > revision,
     };
 
-    let timeline = catalog.timelines().into_iter().find(|timeline| {
-        timeline.id == plan.timeline && timeline.snapshots.contains(&plan.snapshot)
-    })?;
+    let timeline = catalog.timeline_of(plan)?;
     let mut states = timeline.of_kind(EntryKind::State);
     states.find(|state| Some(*state) > plan.state && is_later(state))
 }

@@ -6,6 +6,7 @@
 mod access_control;
 mod contents;
 mod error;
+mod fallback;
 mod initial_cluster;
 mod latest_access;
 mod live_leases;

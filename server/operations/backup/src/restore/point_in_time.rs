@@ -1,8 +1,9 @@
 //! Point-in-time restore from a backup target. It gives a state that one timeline had, or fails.
 
+use std::cell::RefCell;
 use std::path::Path;
 
-use kvorum_member::{SiteState, StateRows};
+use kvorum_member::SiteState;
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
 use tokio::runtime::Runtime;
@@ -10,7 +11,8 @@ use tokio::runtime::Runtime;
 use super::access_control::{AccessOptions, AccessSources, LatestAccess, RestoredAccess};
 use super::contents::{LiveKeys, RestoreContents, cluster_name};
 use super::error::{RestoreError, explain};
-use super::live_leases::{LiveLeases, state_after};
+use super::fallback::{Selection, describe_fallback};
+use super::live_leases::LiveLeases;
 use super::options::RestoreOptions;
 use super::site_state::{cluster_key, read_site_state};
 use super::snapshot::{LaterChanges, RestoredMember, restore_with};
@@ -30,12 +32,11 @@ const CONCURRENT_READS: usize = 16;
 pub struct PreparedRestore {
     runtime: Runtime,
     site: Site,
-    plan: RestorePlan,
-    /// Rows of the last state at or before the restore point, unless the snapshot is newer.
-    state: Option<StateRows>,
+    /// It changes if the snapshot turns out to be corrupt.
+    selection: RefCell<Selection>,
+    /// Warnings about such changes, until [`Self::access`] or [`Self::run`] returns them.
+    late_warnings: RefCell<Vec<String>>,
     latest: LatestAccess,
-    /// The first state after the restore point, with its rows. It tells which leases had ended by then.
-    next_state: Option<(Entry, StateRows)>,
     /// The point that the restore reaches.
     pub reached: RestorablePoint,
     /// The last point in the backups, if the restore leaves out changes up to it.
@@ -93,32 +94,23 @@ impl PreparedRestore {
         };
         let plan = site.catalog.plan(timeline, point).map_err(no_plan)?;
 
-        let rows = |entry| {
-            runtime
-                .block_on(site.rows(entry))
-                .map_err(|error| explain(&site, entry, error))
-        };
         let mut warnings = Vec::new();
-        let state = plan.state.map(rows).transpose()?;
+        if let Some(missing) = site.catalog.missing_snapshot(&plan) {
+            let file = site.folder.location(missing.content());
+            warnings.push(describe_fallback(&format!("{file} is missing"), &plan));
+        }
+
         let latest = runtime.block_on(latest_access::read(&site, timeline, &mut warnings))?;
         let reached = runtime.block_on(reached_point(&site, &plan))?;
+        let selection = Selection::read(&site, plan, reached.revision, &mut warnings);
+        let selection = runtime.block_on(selection)?;
         if let RestorePoint::Time(time) = point {
-            let state = state.as_ref();
+            let state = selection.state.as_ref();
             if let Some(cause) =
                 runtime.block_on(time_check::find_doubt(&site, time, reached, state))?
             {
                 let timeline = reached.timeline;
                 return Err(RestoreError::UncertainTime { timeline, cause });
-            }
-        }
-
-        let mut next_state = None;
-        if let Some(entry) = state_after(&site.catalog, &plan, reached.revision) {
-            match rows(entry) {
-                Ok(rows) => next_state = Some((entry, rows)),
-                Err(error) if entry.revision == reached.revision => return Err(error),
-                // After further changes, it can only confirm leases.
-                Err(error) => warnings.push(format!("leases without keys may be missing: {error}")),
             }
         }
 
@@ -136,7 +128,7 @@ impl PreparedRestore {
             ));
         }
         if timeline.is_none()
-            && let Some(fork) = runtime.block_on(site.find_fork(plan.timeline))
+            && let Some(fork) = runtime.block_on(site.find_fork(reached.timeline))
         {
             warnings.push(format!(
                 "two hosts have continued these backups with different data, such as a member and a copy of its disk. \
@@ -147,10 +139,9 @@ impl PreparedRestore {
         Ok(Self {
             runtime,
             site,
-            plan,
-            state,
+            selection: RefCell::new(selection),
+            late_warnings: RefCell::default(),
             latest,
-            next_state,
             reached,
             later,
             warnings,
@@ -195,12 +186,15 @@ impl PreparedRestore {
         key: &RecoveryKey,
         options: AccessOptions<'_>,
     ) -> Result<RestoredAccess, RestoreError> {
-        let chosen = match &self.state {
-            Some(rows) => SiteState::decode(rows),
+        let state = self.selection.borrow().state.clone();
+        let chosen = match state {
+            Some(rows) => SiteState::decode(&rows),
             None => {
                 let copy = UnlinkedFile::near(options.data_dir)?;
-                self.download_snapshot(&copy.path(), &mut |_| {})?;
-                read_site_state(&copy.path())?
+                match self.download_snapshot(&copy.path(), &mut |_| {})?.state {
+                    Some(rows) => SiteState::decode(&rows),
+                    None => read_site_state(&copy.path())?,
+                }
             }
         };
 
@@ -211,27 +205,29 @@ impl PreparedRestore {
             backups: Some(self.latest.clone()),
             is_from_backups: true,
         };
-        Ok(RestoredAccess::new(sources, options))
+        let mut access = RestoredAccess::new(sources, options);
+        access.warnings.extend(self.late_warnings.take());
+        Ok(access)
     }
 
     /// Reads every file that [`Self::run`] needs, and returns what it would restore. Writes only a temporary copy of the
     /// snapshot, near `data_dir`.
     ///
     /// # Errors
-    /// Fails as the restore would if a file is missing, corrupt or altered.
+    /// Fails as the restore would if a file is missing, corrupt or altered, and no other can take its place.
     pub fn verify(
         &self,
         data_dir: &Path,
         mut on_step: impl FnMut(RestoreStep),
     ) -> Result<RestoreContents, RestoreError> {
         let copy = UnlinkedFile::near(data_dir)?;
-        self.download_snapshot(&copy.path(), &mut on_step)?;
+        let selection = self.download_snapshot(&copy.path(), &mut on_step)?;
         on_step(RestoreStep::Snapshot);
         let (mut keys, _) = LiveKeys::of_snapshot(&copy.path())?;
 
-        let revisions = self.plan.snapshot.revision + 1..=self.reached.revision;
-        let total = self.plan.changes.len() as u64;
-        for (done, read) in (1..).zip(self.change_logs()) {
+        let revisions = selection.plan.snapshot.revision + 1..=self.reached.revision;
+        let total = selection.plan.changes.len() as u64;
+        for (done, read) in (1..).zip(self.change_logs(&selection)) {
             let (_, log) = read?;
             for record in log.records {
                 if revisions.contains(&record.revision.main) {
@@ -249,27 +245,38 @@ impl PreparedRestore {
         })
     }
 
+    /// Copies the last snapshot that is intact, and returns the files that go with it.
     fn download_snapshot(
         &self,
         copy: &Path,
         on_step: &mut impl FnMut(RestoreStep),
-    ) -> Result<(), RestoreError> {
-        let snapshot = self.plan.snapshot;
-        let on_progress = |done, total| on_step(RestoreStep::Download { done, total });
+    ) -> Result<Selection, RestoreError> {
+        let mut selection = self.selection.borrow_mut();
+        loop {
+            let on_progress = |done, total| on_step(RestoreStep::Download { done, total });
+            let copying = self
+                .site
+                .snapshot(selection.plan.snapshot, copy, on_progress);
+            let Err(error) = self.runtime.block_on(copying) else {
+                return Ok(selection.clone());
+            };
 
-        let copied = self
-            .runtime
-            .block_on(self.site.snapshot(snapshot, copy, on_progress));
-        copied.map_err(|error| explain(&self.site, snapshot, error))
+            let warnings = &mut self.late_warnings.borrow_mut();
+            let earlier = selection.fall_back(&self.site, self.reached.revision, error, warnings);
+            *selection = self.runtime.block_on(earlier)?;
+        }
     }
 
-    /// Returns the change logs of the plan, in their order.
-    fn change_logs(&self) -> impl Iterator<Item = Result<(Entry, ChangeLog), RestoreError>> {
-        let batches = self.plan.changes.chunks(CONCURRENT_READS);
+    /// Returns the change logs of a selection, in their order.
+    fn change_logs<'a>(
+        &'a self,
+        selection: &'a Selection,
+    ) -> impl Iterator<Item = Result<(Entry, ChangeLog), RestoreError>> {
+        let batches = selection.plan.changes.chunks(CONCURRENT_READS);
         let logs = batches.flat_map(|files| self.runtime.block_on(self.site.changes_of(files)));
 
-        self.plan.changes.iter().zip(logs).map(|(file, log)| {
-            let log = log.map_err(|error| explain(&self.site, *file, error))?;
+        selection.plan.changes.iter().zip(logs).map(|(file, log)| {
+            let log = log.map_err(|error| selection.explain(&self.site, *file, error))?;
             Ok((*file, log))
         })
     }
@@ -280,15 +287,15 @@ impl PreparedRestore {
         mut options: RestoreOptions,
         mut on_step: impl FnMut(RestoreStep),
     ) -> Result<RestoredMember, RestoreError> {
-        let Self { plan, reached, .. } = &self;
         let download = SnapshotCopy::new(&options.data_dir)?;
-        self.download_snapshot(&download.path, &mut on_step)?;
+        let selection = self.download_snapshot(&download.path, &mut on_step)?;
+        let (plan, reached) = (&selection.plan, self.reached);
         options.file = download.path.clone();
 
         on_step(RestoreStep::Snapshot);
-        let mut logs = self.change_logs();
+        let mut logs = self.change_logs(&selection);
         let mut done = 0;
-        let state = self.state.as_ref();
+        let state = selection.state.as_ref();
         let mut leases = Some(LiveLeases::new(plan, reached.revision, state));
         let mut next = || {
             let total = plan.changes.len() as u64;
@@ -297,7 +304,7 @@ impl PreparedRestore {
 
             let Some((file, mut log)) = logs.next().transpose()? else {
                 return Ok(leases.take().map(|leases| LaterChanges {
-                    live_leases: leases.finish(self.next_state.as_ref()),
+                    live_leases: leases.finish(selection.next_state.as_ref()),
                     ..LaterChanges::default()
                 }));
             };
@@ -317,12 +324,15 @@ impl PreparedRestore {
         };
 
         let origin = format!("the backups, as of {}", reached.time);
-        restore_with(&options, &origin, &mut next).map_err(|error| match error {
+        let restored = restore_with(&options, &origin, &mut next);
+        let mut restored = restored.map_err(|error| match error {
             OfflineError::Changes(cause) => cause
                 .downcast()
                 .map_or_else(|cause| OfflineError::Changes(cause).into(), |cause| *cause),
-            error => error.into(),
-        })
+            error => RestoreError::from(error),
+        })?;
+        restored.notes.extend(self.late_warnings.take());
+        Ok(restored)
     }
 }
 

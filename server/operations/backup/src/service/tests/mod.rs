@@ -1,5 +1,6 @@
 //! Backs up a running member under random writes, and restores it from intact and from manipulated files.
 
+mod corruption;
 mod leases;
 mod reports;
 mod routine_work;

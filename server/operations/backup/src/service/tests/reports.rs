@@ -19,16 +19,18 @@ const DAY: Duration = Duration::from_hours(24);
 const VERIFIED: &str = "kvorum_backup_last_verified_timestamp_seconds";
 const ARCHIVED: &str = "kvorum_backup_archived_revision";
 
-struct Host {
-    member: Member,
-    handle: MemberHandle,
-    service: BackupService,
-    config: BackupConfig,
+pub(super) struct Host {
+    pub(super) member: Member,
+    pub(super) handle: MemberHandle,
+    pub(super) service: BackupService,
+    pub(super) config: BackupConfig,
+    pub(super) key: RecoveryKey,
 }
 
 impl Host {
-    async fn start(dir: &TempDir) -> Self {
-        let key = RecoveryKey::generate().backup_key();
+    pub(super) async fn start(dir: &TempDir) -> Self {
+        let recovery_key = RecoveryKey::generate();
+        let key = recovery_key.backup_key();
         let key_file = dir.join("backup.key");
         fs::write(&key_file, key.to_text().as_bytes()).expect("writes");
 
@@ -58,16 +60,17 @@ impl Host {
             handle,
             service,
             config,
+            key: recovery_key,
         }
     }
 
     /// Returns a task without any memory, as after a restart or a leader change.
-    fn new_task(&self) -> BackupTask {
+    pub(super) fn new_task(&self) -> BackupTask {
         let key = self.config.key.clone().expect("is set");
         BackupTask::new(&self.service, self.handle.clone(), self.config.clone(), key)
     }
 
-    fn report(&self) -> BackupReport {
+    pub(super) fn report(&self) -> BackupReport {
         let state = self.service.state();
         state.map(|state| state.report).unwrap_or_default()
     }
@@ -80,7 +83,11 @@ impl Host {
     }
 
     /// Ticks until the report meets a condition.
-    async fn tick_until(&self, task: &mut BackupTask, condition: impl Fn(&BackupReport) -> bool) {
+    pub(super) async fn tick_until(
+        &self,
+        task: &mut BackupTask,
+        condition: impl Fn(&BackupReport) -> bool,
+    ) {
         for _ in 0..3000 {
             task.tick().await;
             if condition(&self.report()) {
@@ -92,7 +99,7 @@ impl Host {
     }
 
     /// Returns a task that has saved the first snapshot.
-    async fn back_up(&self) -> BackupTask {
+    pub(super) async fn back_up(&self) -> BackupTask {
         let mut task = self.new_task();
         self.tick_until(&mut task, |report| report.verified_unix_ms.is_some())
             .await;
