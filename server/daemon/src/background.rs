@@ -6,7 +6,7 @@ use kvorum_admin::declared_users::DeclaredUsers;
 use kvorum_admin::health::forced_recovery::RecoveryCompletion;
 use kvorum_admin::history_exchange::HistoryExchange;
 use kvorum_admin::notifications::HealthPings;
-use kvorum_admin::{Admin, health, notifications, queries};
+use kvorum_admin::{Admin, health, notifications, queries, unsaved_changes};
 use kvorum_member::auto_compaction::{CompactionForDisk, ScheduledCompaction};
 use kvorum_member::duty::{self, Duty};
 use kvorum_member::{
@@ -44,6 +44,7 @@ pub(crate) fn start(
     spawn(member, RecoveryCompletion);
     tokio::spawn(replacement::serve(member.clone()));
     tokio::spawn(queries::serve(admin.queries.clone()));
+    tokio::spawn(unsaved_changes::serve(admin.clone()));
 
     // The configuration file.
     let (attempted, applications_attempted) = watch::channel(false);

@@ -112,6 +112,25 @@ impl BackedUp {
         self.cluster.until("the leadership has moved", moved).await;
     }
 
+    /// Lets a member join that lacks changes which only member 0 has, because the target is away. Returns the new member.
+    async fn join_after_unsaved_changes(&mut self) -> usize {
+        self.toggle_target();
+
+        // The spooled file takes more than one response.
+        self.write("large", Some("x".repeat(1_200_000))).await;
+        self.write("large", None).await;
+        self.compact(true).await;
+        self.join().await
+    }
+
+    async fn join(&mut self) -> usize {
+        let (new, _) = self.cluster.add_member(0, false).await;
+        self.cluster.restart(new);
+        self.cluster.members[new]
+            .wait_log(|line| line.contains("installed a snapshot from a peer"));
+        new
+    }
+
     /// Kills all members, and makes `survivor` the only member of a new cluster.
     fn recover(&mut self, survivor: usize, bump: i64) {
         for member in self.cluster.running() {
@@ -210,20 +229,46 @@ async fn random_faults_leave_no_gap_in_the_backups() {
 #[ignore = "slow tier: long"]
 async fn new_member_saves_the_changes_that_only_others_have() {
     let mut site = BackedUp::start("fetched-gaps", 1);
-    site.toggle_target();
-
-    // The spooled file takes more than one response.
-    site.write("large", Some("x".repeat(1_200_000))).await;
-    site.write("large", None).await;
-    site.compact(true).await;
-
-    let (new, _) = site.cluster.add_member(0, false).await;
-    site.cluster.restart(new);
-    site.cluster.members[new].wait_log(|line| line.contains("installed a snapshot from a peer"));
+    let new = site.join_after_unsaved_changes().await;
     site.move_leader(new).await;
 
     site.write("later", Some("value".to_owned())).await;
     site.assert_complete().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
+async fn removed_member_passes_on_the_changes_that_only_it_has() {
+    let mut site = BackedUp::start("removed-gaps", 1);
+    let new = site.join_after_unsaved_changes().await;
+
+    // As with etcdctl, and on the member that leaves.
+    let id = site.cluster.status(0).await.id;
+    site.move_leader(new).await;
+    site.cluster.admin(0, pb::MemberRemoveRequest { id }).await;
+    site.cluster.kill(0);
+
+    site.write("later", Some("value".to_owned())).await;
+    site.assert_complete().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
+async fn removal_of_a_lost_member_names_the_changes_that_only_it_had() {
+    let mut site = BackedUp::start("lost-gaps", 1);
+    let new = site.join_after_unsaved_changes().await;
+    site.join().await;
+
+    let id = format!("{:x}", site.cluster.status(0).await.id);
+    site.cluster.kill(0);
+    site.cluster.leader_other_than(0).await;
+
+    let member = &site.cluster.members[new];
+    let output = until(|| succeeded(&member.run_cli(&["member", "remove", &id, "--yes"])));
+    let loss = format!("revisions 2 to {} may be missing", site.revision());
+    assert!(output.contains(&loss), "{output}");
+    let events = member.run_ok(&["events"]);
+    assert!(events.contains(&loss), "{events}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -33,6 +33,10 @@ pub(crate) async fn change_member(
     match action {
         MemberAction::TransferLeadership => call(endpoints::TransferLeadership, &request).await,
         MemberAction::Promote => call(endpoints::PromoteMember, &request).await,
-        MemberAction::Remove => call(endpoints::RemoveMember, &request).await,
+        MemberAction::Remove => {
+            // The events show its warning.
+            let removed = call(endpoints::RemoveMember, &request).await;
+            removed.map(|_| Empty {})
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use kvorum_admin::{Actor, Admin, lockout, members, queries, recovery, upgrade};
 use kvorum_admin_api::lockout::LockoutReview;
-use kvorum_admin_api::members::{AdmitHostRequest, Membership};
+use kvorum_admin_api::members::{AdmitHostRequest, Membership, RemovedMember};
 use kvorum_admin_api::queries::ReviewQuery;
 use kvorum_admin_api::recovery::RecoveryPlan;
 use kvorum_admin_api::upgrade::{FinalizedUpgrade, UpgradePlan};
@@ -38,15 +38,18 @@ pub(crate) async fn promote(
     actor: Actor,
     request: ChangeMemberRequest,
 ) -> Result<(), AdminError> {
-    members::change(admin, actor, MemberAction::Promote, request.member_id).await
+    members::change(admin, actor, MemberAction::Promote, request.member_id)
+        .await
+        .map(drop)
 }
 
 pub(crate) async fn remove(
     admin: Admin,
     actor: Actor,
     request: ChangeMemberRequest,
-) -> Result<(), AdminError> {
-    members::change(admin, actor, MemberAction::Remove, request.member_id).await
+) -> Result<RemovedMember, AdminError> {
+    let warning = members::change(admin, actor, MemberAction::Remove, request.member_id).await?;
+    Ok(RemovedMember { warning })
 }
 
 pub(crate) async fn lockout_review(
@@ -77,6 +80,7 @@ pub(crate) async fn transfer_leadership(
         request.member_id,
     )
     .await
+    .map(drop)
 }
 
 pub(crate) async fn upgrade_plan(

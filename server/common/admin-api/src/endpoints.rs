@@ -20,7 +20,7 @@ use crate::instances::DismissInstanceRequest;
 use crate::lockout::{LockoutReport, LockoutRequest, LockoutReview};
 use crate::members::{
     AddMemberRequest, AddedMember, AdmitHostRequest, MemberAddress, MemberUrlsRequest, Membership,
-    RelocateRequest,
+    RelocateRequest, RemovedMember,
 };
 use crate::notifications::{ChannelRef, NotificationsResponse, SaveChannelRequest, SavedChannel};
 use crate::plan::{ApplyPlanRequest, KeyPlan, PlanRequest};
@@ -168,7 +168,7 @@ endpoints! {
     /// Promotes a learner to voter
     PromoteMember: Post "/members/promote" (ChangeMemberRequest) -> Empty;
     /// Removes a member permanently
-    RemoveMember: Post "/members/remove" (ChangeMemberRequest) -> Empty;
+    RemoveMember: Post "/members/remove" (ChangeMemberRequest) -> RemovedMember;
     /// All that has access, to be confirmed for a lockout
     ReviewLockout: Get "/members/lockout/review" (ReviewQuery) -> LockoutReview;
     /// Removes a compromised member, and replaces all keys

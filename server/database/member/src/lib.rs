@@ -43,6 +43,7 @@ pub use cluster::address_change::{AddressUpdates, RelocateError};
 pub use cluster::membership::{AddedMember, MembershipError, Replacement};
 pub use cluster::online::Offline;
 pub use cluster::planned_identity::{PlannedIdentity, planned_identity};
+pub use cluster::removal::Removal;
 pub use cluster_key::ClusterKeySource;
 pub use console::actor::Actor;
 pub use console::admin_error::AdminError;
@@ -92,5 +93,6 @@ pub use state::memory::pool::{
     MemoryClient, MemoryPool, MemoryReservation, REPLY_FREE_BYTES, StandingMemory,
 };
 pub use state::memory::usage::MemoryUsage;
+pub use state::planned_removal::PlannedRemoval;
 pub use state::watch_service::ended_watches::{EndedWatch, REPORTED_KEY_BYTES_MAX};
 pub use state::watch_service::read_receipt::ReadReceipt;

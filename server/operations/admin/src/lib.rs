@@ -30,6 +30,7 @@ pub mod settings;
 pub mod setup_links;
 pub mod status;
 pub mod support_bundle;
+pub mod unsaved_changes;
 pub mod upgrade;
 pub mod user_changes;
 pub mod users;

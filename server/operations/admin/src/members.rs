@@ -200,7 +200,7 @@ fn address(member: Member) -> MemberAddress {
     }
 }
 
-/// Applies `action` to the member with this hexadecimal ID.
+/// Applies `action` to the member with this hexadecimal ID. Returns a warning if a removal may have cost the backups some changes.
 ///
 /// # Errors
 /// Returns a conflict, with advice, if the change would endanger the quorum or the member is not ready for it.
@@ -209,7 +209,7 @@ pub async fn change(
     actor: Actor,
     action: MemberAction,
     id: MemberId,
-) -> Result<(), AdminError> {
+) -> Result<Option<String>, AdminError> {
     let operation = match action {
         MemberAction::TransferLeadership => AuditOperation::LeadershipTransferred,
         MemberAction::Promote => AuditOperation::MemberPromoted,
@@ -273,7 +273,7 @@ async fn apply(
     action: MemberAction,
     overview: &Overview,
     member: &MemberStatus,
-) -> Result<(), AdminError> {
+) -> Result<Option<String>, AdminError> {
     let id = member.id;
     let revision = admin.member.auth().store().revision();
     let by = actor.auth_info.clone().at_revision(revision);
@@ -283,22 +283,24 @@ async fn apply(
 
     let cluster = admin.member.cluster();
     let changed = match action {
-        MemberAction::TransferLeadership => return transfer_leadership(admin, actor, id).await,
-        MemberAction::Promote => cluster.member_promote(&by, id).await,
+        MemberAction::TransferLeadership => {
+            return transfer_leadership(admin, actor, id).await.map(|()| None);
+        }
+        MemberAction::Promote => cluster.member_promote(&by, id).await.map(|_| None),
         MemberAction::Remove => {
             // Transfer leadership first, so that writes do not have to wait for an election.
             if let Some(successor) = find_successor(overview, member) {
                 transfer_leadership(admin, actor, successor).await?;
             }
-            let removed = cluster.member_remove(&by, id).await;
+            let removed = cluster.remove(&by, id).await;
             if removed.is_ok() && !member.is_self && admin.member.ca_state().is_initialized() {
                 // The members retry this by themselves.
                 let _replaced = admin.member.ca().replace_exposed_cluster_key().await;
             }
-            removed
+            removed.map(|removal| removal.loss)
         }
     };
-    changed.map(drop).map_err(explain)
+    changed.map_err(explain)
 }
 
 /// Asks the leader to transfer leadership to `to`.

@@ -228,7 +228,7 @@ impl MembershipCommand {
                 ))
             }
             Self::Promote(target) => {
-                let id = target.change(endpoints::PromoteMember)?;
+                let (id, Empty {}) = target.change(endpoints::PromoteMember)?;
                 Ok(format!("member {id} is now a voter\n"))
             }
             Self::Update { peer_urls, target } => {
@@ -270,17 +270,17 @@ impl Target {
         ))
     }
 
-    /// Sends the member's ID, and returns it.
-    fn change(
+    /// Sends the member's ID. Returns the ID and the response.
+    fn change<T: DeserializeOwned>(
         &self,
-        endpoint: impl Endpoint<Request = ChangeMemberRequest, Response = Empty>,
-    ) -> Result<MemberId> {
+        endpoint: impl Endpoint<Request = ChangeMemberRequest, Response = T>,
+    ) -> Result<(MemberId, T)> {
         let client = self.cluster.client()?;
         let request = ChangeMemberRequest {
             member_id: resolve_id(&client, &self.member)?,
         };
-        let Empty {} = client.call(endpoint, &request)?;
-        Ok(request.member_id)
+        let response = client.call(endpoint, &request)?;
+        Ok((request.member_id, response))
     }
 
     /// Sends the member's ID and comma-separated peer URLs. Returns the ID and the response.
@@ -310,9 +310,12 @@ fn remove(target: &Target, yes: YesFlag) -> Result<String> {
         .and_then(|name| resolve_id(&target.cluster.client().ok()?, &name.value).ok());
 
     yes.ask(&target.removal_question()?)?;
-    let id = target.change(endpoints::RemoveMember)?;
+    let (id, removed) = target.change(endpoints::RemoveMember)?;
 
     let mut text = format!("member {id} is removed permanently and stops automatically\n");
+    if let Some(warning) = removed.warning {
+        text += &format!("warning: {warning}\n");
+    }
     if backup_member == Some(id) {
         text += &format!(
             "warning: it took the backups, so they have stopped. Join a member with the same name, or run:\n  {}\n",

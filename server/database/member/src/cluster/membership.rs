@@ -61,7 +61,7 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum length of a URL in an error message.
 const URL_CHARS_MAX: usize = 64;
 
-fn op(op: Op) -> MemberOp {
+pub(super) const fn op(op: Op) -> MemberOp {
     MemberOp { op: Some(op) }
 }
 
@@ -146,21 +146,6 @@ impl ClusterHandle<'_> {
             arbiter: true,
         });
         added(id, self.change(caller, vec![op(add)]).await?)
-    }
-
-    /// Removes a member. Its ID is never reused.
-    ///
-    /// # Errors
-    /// Returns an error if the member does not exist, the cluster could lose its quorum, or the caller lacks the role
-    /// root.
-    pub async fn member_remove(
-        self,
-        caller: &AuthInfo,
-        id: MemberId,
-    ) -> Result<Vec<pb::Member>, Error> {
-        self.handle
-            .authorize(caller, &[RequiredPermission::RootRole])?;
-        self.change(caller, vec![op(Op::Remove(id.0))]).await
     }
 
     /// Promotes a learner to voter.

@@ -13,4 +13,5 @@ pub(crate) mod known_peers;
 pub(crate) mod membership;
 pub(crate) mod online;
 pub(crate) mod planned_identity;
+pub(crate) mod removal;
 pub(crate) mod upgrade;

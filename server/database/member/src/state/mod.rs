@@ -12,6 +12,7 @@ pub(crate) mod io_threads;
 mod keys;
 mod log;
 pub(crate) mod memory;
+pub(crate) mod planned_removal;
 mod published;
 pub(crate) mod replica_channel;
 mod replicated;
@@ -55,6 +56,7 @@ use io_threads::IoThreads;
 use keys::MemberKeys;
 use log::SharedLog;
 use memory::capacity_check::MemberMemory;
+use planned_removal::PlannedRemoval;
 use published::PublishedStatus;
 use replicated::ReplicatedState;
 use request_queue::RequestQueue;
@@ -97,6 +99,7 @@ pub(crate) struct MemberState {
     pub(crate) store_thread: BatchQueue<StoreInput>,
     pub(crate) io_threads: IoThreads,
     pub(crate) console_queries: RequestQueue<ConsoleQuery>,
+    pub(crate) planned_removals: RequestQueue<PlannedRemoval>,
     pub(crate) replacement_requests: RequestQueue<(PeerReplaceRequest, IncomingRequest)>,
 }
 
@@ -145,6 +148,7 @@ impl MemberState {
             store_thread: BatchQueue::default(),
             io_threads: IoThreads::new(run_id, options.unflushed_bytes_max),
             console_queries: RequestQueue::default(),
+            planned_removals: RequestQueue::default(),
             replacement_requests: RequestQueue::default(),
             options,
         };

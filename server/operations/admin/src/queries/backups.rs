@@ -1,5 +1,6 @@
 //! Requests to the backup service of a member, which may be the local one.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use kvorum_admin_api::backups::BackupState;
@@ -27,6 +28,10 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(15);
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
 /// Timeout for reading a part of a spooled file.
 const SPOOL_TIMEOUT: Duration = Duration::from_secs(15);
+/// Timeout for looking up which changes a member has.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time after which a member starts to copy no further spooled file for one request.
+const COPY_TIME: Duration = Duration::from_secs(5);
 /// Tolerated difference between the clocks of a browser and the cluster.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 
@@ -47,6 +52,9 @@ queries! {
         pub Read { pub file: String, pub offset: u64 } -> FilePart;
         /// Reads a part of the spooled file that has a revision. The response is `None` if the member will never have one.
         pub Spooled { pub revision: i64, pub offset: u64 } -> Option<SpooledPart>;
+        /// Returns the first and last revision that the backups may lack, and that the member could not save. With
+        /// `should_copy`, it first copies them from other members for a while.
+        pub Unsaved { pub should_copy: bool } -> Option<(i64, i64)>;
         /// Runs one step of a connection test. The response is `false` if the member would not take backups.
         pub Test {
             /// Result of `PreparedUpdate::encode`; `None` to test the current settings.
@@ -134,7 +142,8 @@ impl BackupRequest {
     pub(crate) const fn timeout(&self) -> Duration {
         match self {
             Self::State | Self::Snapshot => Duration::ZERO,
-            Self::Plan(_) | Self::Read(_) => READ_TIMEOUT,
+            Self::Unsaved(Unsaved { should_copy: false }) => LOOKUP_TIMEOUT,
+            Self::Plan(_) | Self::Read(_) | Self::Unsaved(_) => READ_TIMEOUT,
             Self::Spooled(_) => SPOOL_TIMEOUT,
             Self::Test(_) => TEST_TIMEOUT,
         }
@@ -174,6 +183,11 @@ impl BackupRequest {
                     Read::reply(read(&folder()?, &file, offset).await?)
                 }
                 Self::Spooled(query) => Spooled::reply(read_spooled(handle, service, query).await?),
+                Self::Unsaved(Unsaved { should_copy }) => {
+                    let copy_time = COPY_TIME * u32::from(should_copy);
+                    let lacking = service.collect_unsaved(copy_time).await?;
+                    Unsaved::reply(lacking.map(RangeInclusive::into_inner))
+                }
                 Self::Test(Test { update, test, step }) => {
                     Test::reply(run_test(handle, service, update, test, step).await?)
                 }

@@ -6,6 +6,7 @@
 //! can block for minutes.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -26,7 +27,7 @@ use super::error::BackupError;
 use super::history::History;
 use super::marks::marks_of;
 use super::peer_spools::{self, ReadPeerSpool};
-use super::records::{record_saved, replaced_clusters, saved_revision};
+use super::records::{last_known_inventory, record_saved, replaced_clusters, saved_revision};
 use crate::backup_target::spool::Spool;
 use crate::format::{ChangeLog, LeaseTable, LeaseTerms, Mark, PublicKey, full_lease};
 use crate::keys::MemberKeys;
@@ -261,6 +262,60 @@ impl Archive {
             ));
         }
         added.is_ok()
+    }
+
+    /// Returns the revisions from the first to the last that the backups may lack, and that this member does not have.
+    fn lacking(&self) -> Option<RangeInclusive<i64>> {
+        // Without a snapshot, changes are of no use.
+        let inventory = last_known_inventory(&self.handle)?;
+        let offered_to = inventory.ranges.first()?.to_revision;
+        let mut first = offered_to.max(saved_revision(&self.handle)) + 1;
+        let mut last = self.handle.maintenance().removed_to();
+
+        // A restored or recovered cluster needs a new snapshot, and only completes the timeline of its predecessor.
+        let own_id = format!("{:x}", self.cluster_id());
+        if inventory.cluster_id.is_some_and(|id| id != own_id) {
+            last = last.min(self.replaced_clusters().last()?.revision);
+        }
+
+        let spool = &self.local.lock().spool;
+        while let Some((_, end)) = spool.find(first) {
+            first = end + 1;
+        }
+        while let Some((start, _)) = spool.find(last) {
+            last = start - 1;
+        }
+        (first <= last).then_some(first..=last)
+    }
+
+    /// Copies unsaved changes from the other members for up to `copy_time`, and returns what this member still lacks. Changes
+    /// that no member has do not count.
+    pub(super) async fn collect_unsaved(
+        &self,
+        copy_time: Duration,
+    ) -> Result<Option<RangeInclusive<i64>>, Error> {
+        // A member that is behind may be about to catch up from a snapshot.
+        self.handle.read_barrier().await?;
+
+        let deadline = Instant::now() + copy_time;
+        while let Some(lacking) = self.lacking()
+            && let Some(read) = self.read_peer_spool
+            && Instant::now() < deadline
+        {
+            let from = *lacking.start();
+            let has_progress = match peer_spools::fetch(&self.handle, read, from).await {
+                Ok(Some(log)) => self.add_to_spool(from, log),
+                Ok(None) => return Ok(None),
+                Err(error) => {
+                    debug!(%error, "failed to copy unsaved changes");
+                    false
+                }
+            };
+            if !has_progress {
+                break;
+            }
+        }
+        Ok(self.lacking())
     }
 
     /// Records the store's current revision with the time.

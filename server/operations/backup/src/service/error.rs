@@ -36,6 +36,8 @@ pub enum BackupError {
         "waiting for member {member}, which may have the only copy of unsaved changes: {reason}"
     )]
     AwaitsMember { member: String, reason: String },
+    #[error("this member keeps no changes for the backups")]
+    NotKeeping,
     #[error("the backup key has changed")]
     KeyChanged,
     #[error("{0}: the content read back differs from what was written")]

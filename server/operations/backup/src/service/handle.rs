@@ -1,15 +1,19 @@
 //! API of the backup service for the console.
 
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::ops::RangeInclusive;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use kvorum_admin_api::BackupReport;
 use kvorum_admin_api::backups::{BackupInventory, BackupState};
 use kvorum_member::MemberHandle;
 use kvorum_member::settings::SettingsView;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 
-use super::archive::member_keys;
+use super::archive::{Archive, member_keys};
 use super::config::HostConfig;
 use super::error::BackupError;
 use super::peer_spools::ReadPeerSpool;
@@ -50,6 +54,8 @@ pub(super) struct Shared {
     pub(super) snapshot: watch::Sender<SnapshotState>,
     /// Starts the next tick early, when a snapshot is requested or its upload has ended.
     pub(super) wake: Notify,
+    /// The archive of the current task, and the runtime of its thread.
+    pub(super) archive: Mutex<Option<(Weak<Archive>, Handle)>>,
 }
 
 /// Backup service of one member. Cheap to clone. It is idle until [`start`](Self::start) is called.
@@ -129,6 +135,23 @@ impl BackupService {
             self.0.wake.notify_one();
         }
         is_active
+    }
+
+    /// Returns the revisions that the backups may lack, and that this member could not save. It first copies them from the
+    /// other members, for up to `copy_time`.
+    ///
+    /// # Errors
+    /// Fails if this member does not keep changes for the backups, or has no quorum.
+    pub async fn collect_unsaved(
+        &self,
+        copy_time: Duration,
+    ) -> Result<Option<RangeInclusive<i64>>, BackupError> {
+        let running = self.0.archive.lock().clone();
+        let running = running.and_then(|(archive, runtime)| Some((archive.upgrade()?, runtime)));
+        let (archive, runtime) = running.ok_or(BackupError::NotKeeping)?;
+
+        let collect = async move { archive.collect_unsaved(copy_time).await };
+        Ok(runtime.spawn(collect).await??)
     }
 
     /// Checks the settings that would be effective after a change, without any I/O.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use kvorum_member::MemberHandle;
 use kvorum_member::settings::SettingsHandle;
 use kvorum_settings::{BACKUP_TARGET, SettingTopic};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 use tracing::{error, info, warn};
@@ -191,6 +192,8 @@ async fn tick_until_stopped(task: Option<&mut BackupTask>, stopping: &mut mpsc::
     let is_drill = task.config.is_drill;
     if is_drill {
         handle.maintenance().keep_changes(0);
+    } else {
+        *task.service.0.archive.lock() = Some((Arc::downgrade(&archive), Handle::current()));
     }
 
     let service = task.service.clone();

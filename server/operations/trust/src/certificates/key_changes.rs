@@ -95,7 +95,7 @@ impl CaHandle<'_> {
                 return match self
                     .handle
                     .cluster()
-                    .member_remove(&AuthInfo::internal(), id)
+                    .remove_immediately(&AuthInfo::internal(), id)
                     .await
                 {
                     Ok(_) | Err(Error::MemberNotFound) => Ok(()),
