@@ -10,12 +10,15 @@ use std::os::unix::net::UnixListener;
 use std::time::Duration;
 
 use rustix::net::{AddressFamily, sockopt};
+use socket2::SockRef;
 use tokio::net::TcpStream;
 
 /// Idle time after which the kernel probes a connection, as in etcd.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 /// Time between probes that get no response, as in Go. By default, the kernel closes the connection after nine.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
+/// Unsent bytes from which a client's socket takes no more.
+const UNSENT_BYTES_MAX: u32 = 16 * 1024;
 
 const UNIX_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
@@ -46,6 +49,13 @@ pub(crate) fn configure(socket: &TcpStream) {
     let _ = sockopt::set_tcp_keepidle(socket, KEEPALIVE_IDLE);
     let _ = sockopt::set_tcp_keepintvl(socket, KEEPALIVE_INTERVAL);
     let _ = sockopt::set_socket_keepalive(socket, true);
+}
+
+/// Limits what the kernel queues for a client that does not read. By default, that is up to 4 MiB, which count against the
+/// memory limit of a container. Unlike a small send buffer, this leaves a long link all the bytes in flight that it needs.
+pub fn limit_unsent_bytes(socket: impl AsFd) {
+    // Fails for Unix sockets, whose buffers are small.
+    let _ = SockRef::from(&socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
 }
 
 /// Returns the remote and local addresses. IPv4-mapped addresses are converted to IPv4.

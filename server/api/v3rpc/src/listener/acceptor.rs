@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use kvorum_net::stream_socket::Acceptor;
+use kvorum_net::stream_socket::{Acceptor, limit_unsent_bytes};
 use kvorum_net::{ConnectionSlot, UnauthenticatedConnections, address_prefix};
 use rustix::net::sockopt::set_socket_linger;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -124,6 +124,7 @@ impl ConnectionDispatcher {
         let total = Arc::clone(&self.permits);
         let admitted = self.unauthenticated.admit(from.ip(), total).await;
         let (slot, permit) = admitted.ok_or(io::ErrorKind::ConnectionAborted)?;
+        limit_unsent_bytes(&socket);
         self.dispatch(AcceptedConnection {
             socket,
             config: Arc::clone(config),
@@ -175,19 +176,42 @@ pub(crate) async fn accept(
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write;
+
     use super::*;
     use crate::options::ListenerScope;
+
+    fn plain_config() -> Arc<ListenerConfig> {
+        Arc::new(ListenerConfig {
+            tls: None,
+            allow_plaintext: true,
+            scope: ListenerScope::Client,
+            is_loopback: true,
+        })
+    }
+
+    #[tokio::test]
+    async fn kernel_queues_little_for_client_that_does_not_read() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let _client = TcpStream::connect(listener.local_addr().expect("bound")).expect("listening");
+        let (thread, mut receiver) = mpsc::unbounded_channel();
+        let mut dispatcher = ConnectionDispatcher::new(vec![thread], 6);
+        let (config, log) = (plain_config(), RejectionLog::default());
+        let handed_over = dispatcher.hand_over(listener.accept().expect("a client"), &config, &log);
+        handed_over.await.expect("admitted");
+
+        let mut socket = receiver.try_recv().expect("dispatched").socket;
+        socket.set_nonblocking(true).expect("open");
+        let written: usize = std::iter::from_fn(|| socket.write(&[0; 4096]).ok()).sum();
+        // Most of that is in the client's receive buffer.
+        assert!((1..512 * 1024).contains(&written), "{written} bytes");
+    }
 
     #[tokio::test]
     async fn dispatches_round_robin() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("bound");
-        let config = Arc::new(ListenerConfig {
-            tls: None,
-            allow_plaintext: true,
-            scope: ListenerScope::Client,
-            is_loopback: true,
-        });
+        let config = plain_config();
 
         let (threads, mut receivers): (Vec<_>, Vec<_>) =
             (0..2).map(|_| mpsc::unbounded_channel()).unzip();
