@@ -198,7 +198,6 @@ fn server_options(
             None
         },
         election_timeout: settings.timing.election_timeout,
-        ping_interval_min: settings.timing.grpc_keepalive_min_time,
         keepalive_interval: settings.timing.grpc_keepalive_interval,
         keepalive_timeout: settings.timing.grpc_keepalive_timeout,
         extensive_metrics: settings.extensive_metrics,

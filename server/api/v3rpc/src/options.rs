@@ -52,8 +52,6 @@ pub struct ServerOptions {
     pub election_timeout: Duration,
     /// Duration from which unary calls are logged as slow (`--warning-unary-request-duration`).
     pub slow_request: Duration,
-    /// Minimum interval between HTTP/2 pings of a client with open calls (`--grpc-keepalive-min-time`).
-    pub ping_interval_min: Duration,
     /// Interval of the server's HTTP/2 pings.
     pub keepalive_interval: Duration,
     /// Timeout for the response to a ping.
@@ -118,7 +116,6 @@ impl Default for ServerOptions {
             drain_timeout: Duration::from_secs(7),
             election_timeout: Duration::from_secs(1),
             slow_request: Duration::from_millis(300),
-            ping_interval_min: Duration::from_secs(5),
             keepalive_interval: Duration::from_secs(2 * 60 * 60),
             keepalive_timeout: Duration::from_secs(20),
             extensive_metrics: false,

@@ -339,8 +339,8 @@ settings! {
             "Maximum concurrent requests and streams per connection"
             .default("4294967295");
         GRPC_KEEPALIVE_MIN_TIME "grpc-keepalive-min-time" duration(millis(1), days(1))
-            "Minimum interval between client pings; clients that ping more often are disconnected"
-            .default("5s");
+            "Has no effect: clients may ping at any rate"
+            .default("5s").hidden();
         GRPC_KEEPALIVE_INTERVAL "grpc-keepalive-interval" duration(millis(1), days(1))
             "Interval between server pings to an idle client"
             .default("2h");

@@ -133,8 +133,6 @@ pub(crate) struct TimingConfig {
     pub(crate) silence_min: Option<Duration>,
     /// Interval between progress notifications of an idle watcher.
     pub(crate) watch_progress_notify_interval: Duration,
-    /// Minimum allowed interval between client pings.
-    pub(crate) grpc_keepalive_min_time: Duration,
     /// Interval between pings to an idle client.
     pub(crate) grpc_keepalive_interval: Duration,
     /// Timeout for the response to such a ping.
@@ -539,7 +537,6 @@ fn timing(parser: &mut ConfigParser) -> Option<TimingConfig> {
     let heartbeat = parser.duration(catalog::HEARTBEAT_INTERVAL);
     let election = parser.duration(catalog::ELECTION_TIMEOUT);
     let progress = parser.duration(catalog::WATCH_PROGRESS_NOTIFY_INTERVAL);
-    let min_time = parser.duration(catalog::GRPC_KEEPALIVE_MIN_TIME);
     let interval = parser.duration(catalog::GRPC_KEEPALIVE_INTERVAL);
     let timeout = parser.duration(catalog::GRPC_KEEPALIVE_TIMEOUT);
     let heartbeat = heartbeat?;
@@ -564,7 +561,6 @@ fn timing(parser: &mut ConfigParser) -> Option<TimingConfig> {
         heartbeat_interval: heartbeat,
         election_timeout: election,
         watch_progress_notify_interval: progress?,
-        grpc_keepalive_min_time: min_time?,
         grpc_keepalive_interval: interval?,
         grpc_keepalive_timeout: timeout?,
     })

@@ -13,7 +13,6 @@ use std::{
     rc::Rc,
     sync::Arc,
     task::{Context, Poll, ready},
-    time::Duration,
 };
 
 use bytes::Bytes;
@@ -146,16 +145,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> CoalescingIo<S> {
         self.0.borrow().monitor.header_blocks()
     }
 
-    /// Returns `true` if the client has pinged too often. The GOAWAY frame is then in the buffer, and no frame may
-    /// follow it.
-    pub(crate) fn too_many_pings(&self, open_calls: usize, interval_min: Duration) -> bool {
-        let mut inner = self.0.borrow_mut();
-        let too_many = inner.monitor.too_many(open_calls, interval_min);
-        if too_many {
-            let frame = inner.monitor.go_away();
-            inner.out.extend_from_slice(&frame);
-        }
-        too_many
+    /// Returns `true` once the client has acknowledged a graceful shutdown, and all frames since have been written.
+    pub(crate) fn has_flushed_final_goaway(&self) -> bool {
+        let inner = self.0.borrow();
+        inner.monitor.has_sent_final_goaway() && inner.out.is_empty()
     }
 }
 

@@ -21,7 +21,7 @@ use hyper_util::rt::TokioIo;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     task::coop::unconstrained,
-    time::{Instant, Sleep, sleep, timeout},
+    time::{Instant, Sleep, sleep, timeout_at},
 };
 
 use crate::access::client_identity::ClientIdentity;
@@ -70,16 +70,14 @@ const ENDED_CALL_BYTES: usize = 1024;
 const BYTES_PER_HEADER_BYTE: usize = 3;
 /// Most that h2 has decoded from the first frames of a header block, in bytes. One byte can stand for a whole header.
 const DECODED_HEADERS_BYTES: usize = 192 * 1024;
-/// Time after a GOAWAY during which calls that were in flight are still accepted.
-const LINGER: Duration = Duration::from_millis(100);
 
 /// Time that running calls may take after the certificate of their client has been revoked.
 pub(super) const REVOKED_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Time that a connection may take to send the reason before it closes.
+/// Minimum time that a connection may take to send the reason before it closes.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum amount of data that is read and discarded during that time, in KiB.
-const DISCARD_KIB_MAX: usize = 256;
+/// Maximum amount of data that is read and discarded during that time, in bytes.
+const DISCARD_BYTES_MAX: usize = 256 * 1024;
 
 /// Serves a connection until it closes, or until the listener stops and its calls have completed.
 pub(crate) async fn serve<S>(
@@ -95,19 +93,21 @@ where
     let socket = CoalescingIo::new(socket, read_ahead, info.limiter.memory.stream_buffers());
 
     // h2's buffers are freed before the wait for the client.
-    let (outcome, is_closed_by_client) = serve_calls(cx, info, socket.clone(), stop).await;
-    close(socket, !is_closed_by_client).await;
+    let (outcome, drain_deadline) = serve_calls(cx, info, socket.clone(), stop).await;
+    let is_closed_by_client = outcome.is_ok() && drain_deadline.is_none();
+    let earliest = Instant::now() + CLOSE_TIMEOUT;
+    let deadline = drain_deadline.map_or(earliest, |deadline| deadline.max(earliest));
+    let _ = timeout_at(deadline, close(socket, !is_closed_by_client)).await;
     outcome
 }
 
-/// Returns the outcome of the connection, and `true` if the client has closed it. Otherwise, the client may not have read the
-/// last frames yet.
+/// Returns the outcome of the connection and, if it has been drained, the deadline for that.
 async fn serve_calls<S>(
     cx: Rc<IoContext>,
     mut info: ConnectionInfo,
     socket: CoalescingIo<S>,
     mut stop: ShutdownSignal,
-) -> (io::Result<()>, bool)
+) -> (io::Result<()>, Option<Instant>)
 where
     S: AsyncRead + AsyncWrite + Unpin + 'static,
 {
@@ -145,7 +145,6 @@ where
         is_too_large: false,
         header_block_timeout: options.header_timeout,
         header_block_timer: None,
-        ping_interval_min: options.ping_interval_min,
         keepalive: Keepalive::new(options),
         read_check,
         io_pause: None,
@@ -167,31 +166,29 @@ where
         _ = identity.wait_revoked() => None,
     };
     if let Some(outcome) = outcome {
-        let is_closed_by_client = outcome.is_ok();
-        return (outcome, is_closed_by_client);
+        return (outcome, None);
     }
 
     let drain_timeout = match identity.revocation_error() {
         Some(_) => REVOKED_DRAIN_TIMEOUT,
         None => options.drain_timeout,
     };
-    (
-        drain(&mut driver, &finite_calls, drain_timeout).await,
-        false,
-    )
+    let deadline = Instant::now() + drain_timeout;
+    let drained = timeout_at(deadline, drain(&mut driver, &finite_calls)).await;
+    (drained.unwrap_or(Ok(())), Some(deadline))
 }
 
 /// Flushes the final frames, such as a GOAWAY with its reason.
-async fn close<S>(socket: CoalescingIo<S>, should_linger: bool)
+async fn close<S>(socket: CoalescingIo<S>, should_linger: bool) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     socket.allow_reading(usize::MAX);
-    let rest = std::future::poll_fn(|task| socket.poll_flush_buffer(task));
-    let _ = timeout(CLOSE_TIMEOUT, rest).await;
+    std::future::poll_fn(|task| socket.poll_flush_buffer(task)).await?;
     if should_linger {
-        let _ = timeout(CLOSE_TIMEOUT, lingering_close(socket)).await;
+        lingering_close(socket).await?;
     }
+    Ok(())
 }
 
 /// Ready if the client is no longer accepted. Other branches of the select wake the task.
@@ -211,9 +208,16 @@ where
     socket.shutdown().await?;
     // Bounded, in case the client keeps sending.
     let mut unread = [0; 1024];
-    for _ in 0..DISCARD_KIB_MAX {
-        if socket.read(&mut unread).await? == 0 {
-            break;
+    let mut discarded = 0;
+    while discarded < DISCARD_BYTES_MAX {
+        // Each read is a pass of its own, or the budget for frames would stop it.
+        let read = std::future::poll_fn(|task| {
+            socket.allow_reading(usize::MAX);
+            pin!(socket.read(&mut unread)).poll(task)
+        });
+        match read.await? {
+            0 => break,
+            count => discarded += count,
         }
     }
     Ok(())
@@ -253,7 +257,6 @@ struct Driver<'a, S, C> {
     header_block_timeout: Duration,
     /// Runs while the peer is in the middle of a header block.
     header_block_timer: Option<Pin<Box<Sleep>>>,
-    ping_interval_min: Duration,
     keepalive: Keepalive,
     read_check: ReadCheck,
     /// Pause after a long pass.
@@ -367,11 +370,6 @@ where
         }
 
         let socket = &self.socket;
-        let open = self.calls.len();
-        if socket.too_many_pings(open, self.ping_interval_min) {
-            return Poll::Ready(Err(io::Error::other("too many pings from client")));
-        }
-
         has_received |= socket.take_received();
         self.read_check.poll(has_received, || socket.ping(), task);
         self.keepalive.has_received |= has_received;
@@ -426,29 +424,27 @@ where
     }
 }
 
-/// Sends GOAWAY and completes the calls that have a finite response. Other streams end with the connection, which makes
-/// clients resume them on another member.
-async fn drain<S, C>(
-    driver: &mut Driver<'_, S, C>,
-    finite_calls: &Cell<usize>,
-    drain_timeout: Duration,
-) -> io::Result<()>
+/// Sends GOAWAY, accepts the calls that the client has sent before it saw that, and completes those that have a finite
+/// response. Other streams end with the connection, which makes clients resume them on another member.
+async fn drain<S, C>(driver: &mut Driver<'_, S, C>, finite_calls: &Cell<usize>) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Unpin,
     C: Connection,
 {
     driver.connection.as_mut().graceful_shutdown();
-    let mut linger = pin!(sleep(LINGER));
-    let drained = std::future::poll_fn(|task| {
+    std::future::poll_fn(|task| {
         if let Poll::Ready(closed) = driver.poll(task) {
             return Poll::Ready(closed);
         }
-        if linger.as_mut().poll(task).is_ready() && finite_calls.get() == 0 {
+
+        // Without calls, h2 closes the connection itself, after it has sent the responses that wait for their window.
+        let has_only_streams = finite_calls.get() == 0 && driver.calls.len() > 0;
+        if has_only_streams && driver.socket.has_flushed_final_goaway() {
             return Poll::Ready(Ok(()));
         }
         Poll::Pending
-    });
-    timeout(drain_timeout, drained).await.unwrap_or(Ok(()))
+    })
+    .await
 }
 
 /// Pending response. Boxed, because hyper moves it several times.

@@ -8,6 +8,7 @@ mod headers;
 mod locks;
 mod malicious_clients;
 mod pings;
+mod planned_stop;
 mod range_stream;
 mod router;
 mod sorted_pages;

@@ -79,7 +79,7 @@ pub const FLAGS: &[EtcdFlag] = flags! {
     "max-txn-ops" "128" Number Is(catalog::MAX_TXN_OPS);
     "max-request-bytes" "1572864" Number Is(catalog::MAX_REQUEST_BYTES);
     "max-concurrent-streams" "math.MaxUint32" Number Is(catalog::MAX_CONCURRENT_STREAMS);
-    "grpc-keepalive-min-time" "5s" Duration Is(catalog::GRPC_KEEPALIVE_MIN_TIME);
+    "grpc-keepalive-min-time" "5s" Text NotNeeded("clients may ping at any rate");
     "grpc-keepalive-interval" "2h" Duration Is(catalog::GRPC_KEEPALIVE_INTERVAL);
     "grpc-keepalive-timeout" "20s" Duration Is(catalog::GRPC_KEEPALIVE_TIMEOUT);
     "socket-reuse-port" "false" Bool Ignored("ports cannot be shared between processes");

@@ -97,7 +97,6 @@ fn defaults_match_documentation() {
     );
 
     let timing = settings.timing;
-    assert_eq!(timing.grpc_keepalive_min_time, Duration::from_secs(5));
     assert_eq!(timing.grpc_keepalive_interval, Duration::from_secs(7200));
     assert_eq!(timing.grpc_keepalive_timeout, Duration::from_secs(20));
     assert!(settings.advertise_client_urls.is_empty());
@@ -252,7 +251,6 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
         "5d",
         "unknown unit \"d\": use ms, s, m or h",
     ),
-    ("grpc-keepalive-min-time", "0s", "must be from 1ms to 24h"),
     (
         "log-level",
         "verbose",
