@@ -17,7 +17,7 @@ use crate::support::compare::{get, put};
 
 const KEY: &str = "large";
 const VALUE_BYTES: usize = 400_000;
-/// The reads below come from the same address, so they queue behind these calls, and are rejected after 20 s.
+/// The reads below come from the same address, so they queue behind these calls until their connection is closed.
 const CALLS: usize = 500;
 /// Half of what the responses would take.
 const GROWTH_MAX: u64 = 100 << 20;
@@ -184,7 +184,9 @@ async fn stream_that_only_sends_is_reset_within_the_limit() {
 
     let reset = std::future::poll_fn(|task| requests.poll_reset(task));
     let reset = tokio::time::timeout(kvorum_tests::until::WAIT_TIMEOUT, reset).await;
-    reset.expect("it is reset").expect("the connection stays");
+    let reason = reset.expect("it is reset").expect("the connection stays");
+    // After `CANCEL`, etcd's Go client would never watch again.
+    assert_eq!(reason, h2::Reason::INTERNAL_ERROR);
     server
         .rpc()
         .await

@@ -194,6 +194,12 @@ impl<S: AsyncWrite + Unpin> Inner<S> {
         self.out.len() - self.sent
     }
 
+    fn push(&mut self, bytes: &[u8]) {
+        let start = self.out.len();
+        self.out.extend_from_slice(bytes);
+        self.monitor.prepare_sending(&mut self.out[start..]);
+    }
+
     fn poll_drain(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
         while let Some(rest) = self.out.get(self.sent..)
             && !rest.is_empty()
@@ -308,8 +314,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingIo<S> {
     ) -> Poll<io::Result<usize>> {
         let mut inner = self.0.borrow_mut();
         ready!(inner.poll_capacity(task))?;
-        inner.out.extend_from_slice(bytes);
-        inner.monitor.record_sent(bytes);
+        inner.push(bytes);
         Poll::Ready(Ok(bytes.len()))
     }
 
@@ -322,8 +327,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingIo<S> {
         ready!(inner.poll_capacity(task))?;
         let mut count = 0;
         for chunk in chunks {
-            inner.out.extend_from_slice(chunk);
-            inner.monitor.record_sent(chunk);
+            inner.push(chunk);
             count += chunk.len();
         }
         Poll::Ready(Ok(count))

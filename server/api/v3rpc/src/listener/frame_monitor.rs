@@ -6,10 +6,14 @@
 /// Length (three bytes), type, flags, stream ID (four bytes).
 const HEAD_BYTES: usize = 9;
 const HEADERS: u8 = 1;
+const RST_STREAM: u8 = 3;
 const PING: u8 = 6;
 const GOAWAY: u8 = 7;
 const CONTINUATION: u8 = 9;
 const END_HEADERS: u8 = 4;
+/// Error codes of a reset.
+const INTERNAL_ERROR: [u8; 4] = [0, 0, 0, 2];
+const CANCEL: [u8; 4] = [0, 0, 0, 8];
 
 /// Finds the frame headers in a byte stream.
 #[derive(Debug, Default)]
@@ -24,6 +28,8 @@ struct FrameHeader {
     kind: u8,
     flags: u8,
     payload_bytes: usize,
+    /// Number of the fed bytes that follow the header.
+    rest_bytes: usize,
 }
 
 impl FrameHeaderScanner {
@@ -48,6 +54,7 @@ impl FrameHeaderScanner {
                     kind,
                     flags,
                     payload_bytes: self.payload_bytes,
+                    rest_bytes: bytes.len(),
                 });
             }
         }
@@ -130,13 +137,26 @@ impl FrameMonitor {
         }
     }
 
-    /// Processes sent bytes.
-    pub(crate) fn record_sent(&mut self, bytes: &[u8]) {
+    /// Processes bytes that are about to be sent, and changes the code of a reset from `CANCEL` to `INTERNAL_ERROR`.
+    ///
+    /// h2 resets a dropped stream with `CANCEL`, and hyper offers no other code while the stream waits for its client. After
+    /// that one, etcd's Go client repeats a write, and ends its watchers permanently. h2 writes each reset in one piece.
+    pub(crate) fn prepare_sending(&mut self, bytes: &mut [u8]) {
+        let mut resets = Vec::new();
         self.sent.feed(bytes, |head| {
+            if head.kind == RST_STREAM {
+                resets.push(bytes.len() - head.rest_bytes);
+            }
             self.sent_goaways += usize::from(head.kind == GOAWAY);
             self.owes_continuation =
                 matches!(head.kind, HEADERS | CONTINUATION) && head.flags & END_HEADERS == 0;
         });
+
+        for at in resets {
+            if let Some(code @ &mut CANCEL) = bytes[at..].first_chunk_mut() {
+                *code = INTERNAL_ERROR;
+            }
+        }
     }
 
     /// Returns `true` once a graceful shutdown has named the last stream. h2 does that in a second GOAWAY, when the client
@@ -193,6 +213,18 @@ mod tests {
     }
 
     #[test]
+    fn replaces_only_the_code_cancel_of_resets() {
+        let refused = frame(RST_STREAM, 0, 3, &[0, 0, 0, 7]);
+        let data = frame(0, 0, 5, &frame(RST_STREAM, 0, 5, &CANCEL));
+        let frames =
+            |code: [u8; 4]| [&refused[..], &frame(RST_STREAM, 0, 1, &code), &data].concat();
+
+        let mut sent = frames(CANCEL);
+        FrameMonitor::default().prepare_sending(&mut sent);
+        assert_eq!(sent, frames(INTERNAL_ERROR));
+    }
+
+    #[test]
     fn sends_no_ping_within_a_header_block() {
         let block = [
             frame(HEADERS, 0, 1, b"abc"),
@@ -204,11 +236,11 @@ mod tests {
 
         let mut monitor = FrameMonitor::default();
         for byte in start {
-            monitor.record_sent(&[*byte]);
+            monitor.prepare_sending(&mut [*byte]);
             assert_eq!(monitor.ping(), None);
         }
 
-        monitor.record_sent(&[*last]);
+        monitor.prepare_sending(&mut [*last]);
         assert!(monitor.ping().is_some());
     }
 }
