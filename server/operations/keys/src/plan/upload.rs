@@ -7,12 +7,9 @@ use bytes::Bytes;
 use futures_util::stream::{BoxStream, Stream, StreamExt};
 use kvorum_member::AdminError;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
-/// Timeout for the next chunk.
+/// Time without a byte after which an upload counts as dead. Until then, it blocks its user's other bulk operations.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
-/// Limit of the total time spent waiting for chunks. The time for which the member works on them does not count.
-const TOTAL_TIMEOUT: Duration = Duration::from_mins(5);
 /// Maximum number of bytes drained after an error.
 const DRAIN_BYTES_MAX: usize = 256 << 20;
 /// Timeout for draining.
@@ -24,7 +21,6 @@ pub struct Upload {
     chunks: Mutex<BoxStream<'static, io::Result<Bytes>>>,
     /// Size of the file in bytes, if the client has announced it.
     pub(super) size: Option<u64>,
-    waited: Duration,
 }
 
 impl Upload {
@@ -35,25 +31,21 @@ impl Upload {
         Self {
             chunks: Mutex::new(chunks.fuse().boxed()),
             size,
-            waited: Duration::ZERO,
         }
     }
 
-    /// Returns the next chunk, or `None` at the end. Fails if the client disconnects or is too slow.
+    /// Returns the next chunk, or `None` at the end. Fails if the client disconnects or stops sending.
     pub async fn next(&mut self) -> Result<Option<Bytes>, AdminError> {
-        let started = Instant::now();
-        let limit = CHUNK_TIMEOUT.min(TOTAL_TIMEOUT.saturating_sub(self.waited));
-        let chunk = tokio::time::timeout(limit, self.chunks.get_mut().next()).await;
-        self.waited += started.elapsed();
+        let chunk = tokio::time::timeout(CHUNK_TIMEOUT, self.chunks.get_mut().next()).await;
 
         let interrupted =
             |cause: &str| AdminError::unavailable(format!("upload interrupted: {cause}"));
         match chunk {
-            Ok(chunk) if self.waited < TOTAL_TIMEOUT => chunk
+            Ok(chunk) => chunk
                 .transpose()
                 .map_err(|error| interrupted(&error.to_string())),
-            _ => Err(interrupted(
-                "it is too slow; use the file on a member's host",
+            Err(_) => Err(interrupted(
+                "no data has arrived for 30 s; try again, or use the file on a member's host",
             )),
         }
     }
@@ -81,17 +73,16 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn trickling_upload_ends() {
+    async fn slow_upload_continues_until_it_is_silent() {
         let chunks = stream::iter(0..1000).then(async |_| {
             tokio::time::sleep(CHUNK_TIMEOUT / 2).await;
             Ok(Bytes::from_static(b"#"))
         });
-        let mut upload = Upload::new(chunks, None);
+        let mut upload = Upload::new(chunks.chain(stream::pending()), None);
 
-        let started = Instant::now();
-        while let Ok(chunk) = upload.next().await {
-            assert!(chunk.is_some(), "the upload was read to its end");
+        for _ in 0..1000 {
+            assert!(upload.next().await.expect("it moves").is_some());
         }
-        assert_eq!(started.elapsed().as_secs(), TOTAL_TIMEOUT.as_secs());
+        assert!(upload.next().await.is_err());
     }
 }
