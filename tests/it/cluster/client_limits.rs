@@ -1,4 +1,4 @@
-//! Per-client limits: excess calls are queued, then rejected, without affecting other clients.
+//! Per-client limits: excess calls are queued without affecting other clients.
 
 use std::net::SocketAddr;
 
@@ -81,10 +81,10 @@ impl Http {
 const FIRST: &str = r#"{"key":"Zmlyc3Q="}"#;
 const SERIALIZABLE: &str = r#"{"key":"Zmlyc3Q=","serializable":true}"#;
 
-/// With 2 calls in flight and 128 queued, 12 of 142 blocked calls are rejected immediately.
+/// With 2 calls in flight, the others wait for them, and none is rejected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
-async fn queues_then_rejects_excess_calls() {
+async fn queues_excess_calls() {
     let cluster = Cluster::start_with("crowd", 3, &["--max-client-requests=2"]);
     cluster.wait_for_stable_leader().await;
 
@@ -103,17 +103,6 @@ async fn queues_then_rejects_excess_calls() {
             // The receiver is dropped once the test has seen enough results.
             let _ = results_tx.send(response.expect_err("there is no leader"));
         });
-    }
-
-    for _ in 0..12 {
-        let rejected = timeout(WAIT_TIMEOUT, results_rx.recv())
-            .await
-            .expect("no timeout")
-            .expect("142 calls");
-        assert!(
-            is_limit_error(&rejected, "--max-client-requests"),
-            "{rejected:?}"
-        );
     }
 
     let quiet = connect_other_client(server).await;
@@ -147,15 +136,6 @@ async fn check_gateway_limits(server: &Member) {
             let response = flooder.request(Method::POST, "/v3/kv/range", FIRST).await;
             let _ = results_tx.send(response);
         });
-    }
-
-    for _ in 0..12 {
-        let rejected = timeout(WAIT_TIMEOUT, results_rx.recv())
-            .await
-            .expect("no timeout");
-        let (status, text) = rejected.expect("142 calls");
-        assert_eq!(status, 429, "{text}");
-        assert!(text.contains("--max-client-requests"), "{text}");
     }
 
     let quiet = Http::connect(server, [127, 0, 0, 2]).await;

@@ -5,6 +5,8 @@
 
 use std::io;
 use std::path::Path;
+use std::pin::pin;
+use std::sync::Arc;
 
 use axum::routing::post;
 use axum::{Extension, Json, Router};
@@ -16,9 +18,9 @@ use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use kvorum_admin_api::endpoints::StartEmpty;
 use kvorum_admin_api::{Empty, Endpoint as _};
-use kvorum_member::{AdminError, Administrator, ConnectionInfo};
+use kvorum_member::{AdminError, Administrator, ConnectionInfo, ConnectionProgress};
 use kvorum_pki::local_socket::{self, ADMIN_SOCKET};
-use tokio::net::UnixListener;
+use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 
 use crate::error;
@@ -58,13 +60,24 @@ pub fn serve(
             let (socket, _) = axum::serve::Listener::accept(&mut listener).await;
             if let Some(name) = local_socket::administrator(&socket, &host) {
                 let administrator = Administrator::Local(name.into());
-                let routes = TowerToHyperService::new(router.clone());
-                let service = service_fn(move |mut request: Request<Incoming>| {
-                    request.extensions_mut().insert(administrator.clone());
-                    routes.call(request)
-                });
-                tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), service));
+                tokio::spawn(serve_connection(socket, administrator, router.clone()));
             }
         }
     })
+}
+
+async fn serve_connection(socket: UnixStream, administrator: Administrator, router: Router) {
+    let progress = ConnectionProgress::new();
+    let routes = TowerToHyperService::new(router);
+    let service = service_fn(|mut request: Request<Incoming>| {
+        request.extensions_mut().insert(administrator.clone());
+        request.extensions_mut().insert(Arc::clone(&progress));
+        routes.call(request)
+    });
+
+    let socket = TokioIo::new(progress.track(socket));
+    let serving = pin!(http1::Builder::new().serve_connection(socket, service));
+    if let Err(reason) = progress.supervise(serving, || false).await {
+        tracing::warn!(remote = "admin socket", %reason, "closed stalled connection");
+    }
 }

@@ -18,7 +18,6 @@ use crate::error::Status;
 use crate::grpc::metadata::Metadata;
 use crate::limits::client::LimiterClasses;
 use crate::limits::limit_error::ClientLimitError;
-use crate::limits::receive::MessageLimits;
 use crate::log_limit::LogLimit;
 use crate::metrics::{ByteMetrics, ClientVersions, ServerMetrics};
 use crate::options::ListenerScope;
@@ -48,7 +47,6 @@ pub(crate) struct IoContext {
     pub(crate) metrics: Arc<ServerMetrics>,
     pub(crate) limiters: Arc<LimiterClasses>,
     pub(crate) stop: ShutdownSignal,
-    pub(crate) message_limits: MessageLimits,
     pub(crate) routes: Routes,
     pub(crate) services: Services,
     pub(crate) bytes: Rc<ByteMetrics>,
@@ -75,10 +73,6 @@ impl IoContext {
         let history = handle.telemetry().history().new_request_counters();
 
         Self {
-            message_limits: MessageLimits {
-                message_bytes_max: options.message_bytes_max(),
-                body_timeout: options.body_timeout,
-            },
             routes: Routes::new(&metrics, &history),
             services: Services::new(&handle, &detached_tasks, options.admin_api.clone()),
             bytes: Rc::new(ByteMetrics::new(&metrics, history)),

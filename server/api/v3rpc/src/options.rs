@@ -24,8 +24,8 @@ pub struct ServerOptions {
     pub max_request_bytes: usize,
     /// Open calls per connection (`--max-concurrent-streams`).
     pub max_concurrent_streams: u32,
-    /// Concurrent calls of one client, by certificate or address (`--max-client-requests`). 64 times as many may be
-    /// queued. Streams and blocking calls count only while they are active.
+    /// Concurrent calls of one client, by certificate or address (`--max-client-requests`). Further ones wait.
+    /// Streams and blocking calls count only while they are active.
     pub client_requests_max: usize,
     /// Open streams and blocking calls of one client, over all its connections (`--max-client-streams`).
     pub client_streams_max: usize,
@@ -36,8 +36,6 @@ pub struct ServerOptions {
     pub handshake_timeout: Duration,
     /// Time from the handshake to the first protocol bytes, and for receiving the headers of an HTTP/1 request.
     pub header_timeout: Duration,
-    /// Time for receiving a request message, plus one second per 16 KiB of its length.
-    pub body_timeout: Duration,
     /// Access policy for HTTP on client listeners, and the switch for the JSON gateway.
     pub access: Access,
     /// Use the common name of another CA's verified certificate as user name (`--client-cert-auth`). A certificate of the
@@ -108,7 +106,6 @@ impl Default for ServerOptions {
             connections_max: usize::MAX,
             handshake_timeout: Duration::from_secs(10),
             header_timeout: Duration::from_secs(10),
-            body_timeout: Duration::from_secs(20),
             access: Access::default(),
             // Has no effect on listeners that request no certificates.
             certificate_users: true,

@@ -21,10 +21,11 @@ use tokio::time::timeout;
 
 use crate::access::cert_connections::CertConnections;
 use crate::context::{IoContext, SharedState};
-use crate::limits::client::{ClientLimits, LimiterClasses, QUEUED_PER_CALL};
+use crate::limits::client::{ClientLimits, LimiterClasses};
 use crate::listener::acceptor::{AcceptedConnection, ConnectionDispatcher, RETRY_INTERVAL, accept};
 use crate::listener::connection::{ConnectionContext, Service, serve, serve_local};
 use crate::listener::rejection_log::RejectionLog;
+use crate::log_limit::LogLimit;
 use crate::metrics::ServerMetrics;
 use crate::options::{Listener, ListenerConfig, ListenerScope, ServerOptions};
 use crate::shutdown::ShutdownSignal;
@@ -57,8 +58,7 @@ impl ClientServer {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         };
 
-        let pool_bytes = first.memory().capacity_bytes();
-        let limits = client_limits(&options, pool_bytes);
+        let limits = client_limits(&options);
         let (stop_sender, stop) = ShutdownSignal::new();
         let shared = SharedState {
             metrics: Arc::new(ServerMetrics::new(
@@ -73,7 +73,7 @@ impl ClientServer {
         let (senders, receivers): (Vec<_>, Vec<_>) =
             handles.iter().map(|_| mpsc::unbounded_channel()).unzip();
         let dispatcher = ConnectionDispatcher::new(senders, shared.options.connections_max)
-            .sized_for(pool_bytes);
+            .sized_for(first.memory().capacity_bytes());
         let mut server = Self {
             stop: stop_sender,
             threads: Vec::new(),
@@ -110,19 +110,12 @@ impl ClientServer {
     }
 }
 
-/// Computes the limits of one client. Its small messages and responses are not charged to the pool, so their total is kept
-/// to a small part of it.
-fn client_limits(options: &ServerOptions, pool_bytes: usize) -> ClientLimits {
-    let uncharged_bytes = (pool_bytes / 64)
-        .min(64 << 20)
-        .max(options.message_bytes_max());
+/// Returns the limits of one client.
+fn client_limits(options: &ServerOptions) -> ClientLimits {
     ClientLimits {
         calls: options.client_requests_max,
-        queued_calls: options.client_requests_max.saturating_mul(QUEUED_PER_CALL),
         open_streams: options.client_streams_max,
         through_gateway: usize::try_from(options.max_concurrent_streams).unwrap_or(usize::MAX),
-        queued_bytes: uncharged_bytes,
-        unread_bytes: uncharged_bytes,
     }
 }
 
@@ -162,6 +155,7 @@ impl IoThread {
             cert_connections: Rc::clone(&api.cert_connections),
             service: Service::Api(Rc::clone(&api)),
             rejection_log: RejectionLog::default(),
+            stall_log: LogLimit::default(),
         };
 
         let listeners = self.listeners;
@@ -202,6 +196,7 @@ pub fn serve_router(
         options: Arc::new(options),
         service: Service::Router(router),
         rejection_log: RejectionLog::default(),
+        stall_log: LogLimit::default(),
     };
 
     let listeners = vec![listener];

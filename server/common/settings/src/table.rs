@@ -212,8 +212,7 @@ settings! {
         MAX_REQUEST_BYTES "max-request-bytes" bytes(KIB, 64 * MIB) "Maximum request size"
             .default("1536KiB");
         MAX_CLIENT_REQUESTS "max-client-requests" integer(1, 1_000_000)
-            "Maximum concurrent requests per client (by certificate or address). Up to 64 times as many are queued; \
-             beyond that, the client's connections are throttled"
+            "Maximum concurrent requests per client (by certificate or address). Further ones wait"
             .default("1024");
         MAX_CLIENT_STREAMS "max-client-streams" integer(1, u32::MAX as u64)
             "Maximum open streams, locks and election campaigns per client, across all its connections"

@@ -92,6 +92,7 @@ pub use state::console_query::ConsoleQuery;
 pub use state::memory::pool::{
     MemoryClient, MemoryPool, MemoryReservation, REPLY_FREE_BYTES, StandingMemory,
 };
+pub use state::memory::progress::{ConnectionProgress, Stalled, TrackedSocket, Transfer};
 pub use state::memory::usage::MemoryUsage;
 pub use state::planned_removal::PlannedRemoval;
 pub use state::watch_service::ended_watches::{EndedWatch, REPORTED_KEY_BYTES_MAX};

@@ -6,6 +6,7 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use kvorum_admin::{Actor, Admin};
 use kvorum_admin_api::{Download, Empty, ErrorCode, Events};
+use kvorum_core::Error;
 use kvorum_member::{AdminError, REPLY_FREE_BYTES, request_memory};
 use serde::Serialize;
 
@@ -106,6 +107,24 @@ impl<T> Reply<Events<T>> for Response {
     }
 }
 
+/// Returns the response to a request that its handler has completed. If that has changed something, an error says so.
+pub(super) async fn respond<T>(
+    output: impl Reply<T>,
+    is_read_only: bool,
+) -> Result<Response, AdminError> {
+    let response = output.reply().await;
+    response.map_err(|error| after_handler(error, is_read_only))
+}
+
+/// Returns the error for a response that cannot be built. After the usual ones, a user would repeat the change.
+pub(super) fn after_handler(error: AdminError, is_read_only: bool) -> AdminError {
+    if is_read_only {
+        error
+    } else {
+        Error::ResponseOmitted.into()
+    }
+}
+
 /// Counts the bytes that are written to it.
 struct Length(usize);
 
@@ -134,12 +153,25 @@ mod tests {
     #[tokio::test]
     async fn result_of_a_change_is_sent_although_no_memory_is_left() {
         let pool = MemoryPool::new(1024, 0, Duration::ZERO, drop);
-        let memory = RequestMemory::new(&RequestAccount::new(pool.client(), 1024));
+        let account = RequestAccount::new(pool.client(), 1024);
+        let memory = RequestMemory::new(&account);
 
         let response = memory.scope(Reply::<&str>::reply("new key")).await;
-        let response = charged_body::send(response.expect("a response"), memory, None);
+        let response = charged_body::send(response.expect("a response"), (memory, account), None);
 
         let body = response.into_body().collect().await;
         assert_eq!(body.expect("it is complete").to_bytes(), r#""new key""#);
+    }
+
+    #[tokio::test]
+    async fn error_says_that_a_change_was_applied_if_its_result_can_never_fit() {
+        let pool = MemoryPool::new(1024, 0, Duration::ZERO, drop);
+        let memory = RequestMemory::new(&RequestAccount::new(pool.client(), 1024));
+
+        for is_read_only in [false, true] {
+            let responding = respond::<String>("x".repeat(REPLY_FREE_BYTES), is_read_only);
+            let error = memory.scope(responding).await.expect_err("too large");
+            assert_eq!(error.to_string().contains("was applied"), !is_read_only);
+        }
     }
 }

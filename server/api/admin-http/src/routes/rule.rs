@@ -2,6 +2,7 @@
 
 use std::mem;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Query, Request};
@@ -14,15 +15,19 @@ use kvorum_admin_api::{Endpoint, ErrorCode, Input, Route};
 use kvorum_member::request_memory::RequestMemory;
 use kvorum_member::{AdminError, Admission, ConnectionInfo};
 use serde::Serialize;
+use tokio::time::timeout;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::call::Call;
 use crate::login::{ConsoleCaller, Gate};
 use crate::routes::docs::{Described, RouteDocs};
-use crate::routes::handler::{Handler, Reply};
+use crate::routes::handler::{self, Handler, Reply};
 use crate::state::ConsoleState;
 use crate::web::json_body::{FORM_BYTES_MAX, read_body, read_json};
 use crate::web::{charged_body, compression};
+
+/// Time in which a client that has not signed in must send its body.
+const PUBLIC_BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Clients that a route accepts. An administrator on the admin socket or the client port may use every route, except
 /// those of the console's sessions.
@@ -57,10 +62,17 @@ enum Reach {
     Beyond,
 }
 
-/// Parses a request whose body may have up to this many bytes, and responds to it.
-type Serve = dyn Fn(Call, Uri, usize, Reach) -> BoxFuture<'static, Result<Response, AdminError>>
-    + Send
-    + Sync;
+/// What a rule decides about one request.
+#[derive(Clone, Copy)]
+struct Terms {
+    body_bytes_max: usize,
+    is_read_only: bool,
+    reach: Reach,
+}
+
+/// Parses a request, and responds to it.
+type Serve =
+    dyn Fn(Call, Uri, Terms) -> BoxFuture<'static, Result<Response, AdminError>> + Send + Sync;
 
 /// Endpoint with its access rule and its handler.
 pub(crate) struct RouteRule {
@@ -81,7 +93,7 @@ where
     H: Handler<Context, E::Request, Output: Reply<E::Response>>,
 {
     const { assert!(!matches!(E::ROUTE.input, Input::Post), "use with_body") };
-    let serve = move |call: Call, uri, _, reach| {
+    let serve = move |call: Call, uri, terms: Terms| {
         let query =
             Query::try_from_uri(&uri).map_err(|error| AdminError::invalid(error.body_text()));
         async move {
@@ -90,11 +102,11 @@ where
                 &call.caller,
                 &call.peer,
                 E::ROUTE.input,
-                reach,
+                terms.reach,
             )
             .await?;
             let output = handler.handle(call, query?.0).await?;
-            output.reply().await
+            handler::respond(output, terms.is_read_only).await
         }
         .boxed()
     };
@@ -121,19 +133,29 @@ where
     H: Handler<Context, E::Request, Output: Reply<E::Response>>,
 {
     const { assert!(matches!(E::ROUTE.input, Input::Post), "use with_query") };
-    let serve = move |mut call: Call, _, bytes_max, reach| {
+    let serve = move |mut call: Call, _, terms: Terms| {
         async move {
-            let request = read_json(&call.headers, mem::take(&mut call.body), bytes_max).await?;
+            let reading = read_json(
+                &call.headers,
+                mem::take(&mut call.body),
+                terms.body_bytes_max,
+            );
+            let request = if access == RouteAccess::Public {
+                let read = timeout(PUBLIC_BODY_TIMEOUT, reading).await;
+                read.map_err(|_| AdminError::invalid("timed out reading the request body"))??
+            } else {
+                reading.await?
+            };
             confirm(
                 &call.console.gate,
                 &call.caller,
                 &call.peer,
                 E::ROUTE.input,
-                reach,
+                terms.reach,
             )
             .await?;
             let output = handler.handle(call, request).await?;
-            output.reply().await
+            handler::respond(output, terms.is_read_only).await
         }
         .boxed()
     };
@@ -222,12 +244,21 @@ impl RouteRule {
 
         let should_compress =
             self.route.is_compressed && kvorum_net::accepts_encoding(&head.headers, "gzip");
-        let bytes_max = (self.body_bytes_max)(&console);
+        let terms = Terms {
+            body_bytes_max: (self.body_bytes_max)(&console),
+            is_read_only: self.is_read_only,
+            reach: self.reach,
+        };
         let admission = Admission::current().relying_on(peer.key.as_deref(), caller.root_user());
 
-        let account = console
+        let mut account = console
             .accounts
             .of(&console.member, &caller, head.extensions.remove());
+        if let Some(progress) = head.extensions.get() {
+            account.memory = account.memory.on_connection(progress);
+        }
+        let body = charged_body::track(body, &account.memory);
+
         // Uploads wait in the line of the bulk operations.
         let needs_slot = !caller.is_root()
             && self.route.input != Input::Upload
@@ -247,11 +278,12 @@ impl RouteRule {
                 headers: headers.clone(),
                 body: charged_body::receive(body),
             };
-            let serving = (self.serve)(call, uri.clone(), bytes_max, self.reach);
+            let serving = (self.serve)(call, uri.clone(), terms);
             async move {
                 let response = serving.await?;
                 if should_compress {
-                    compression::gzip(response).await
+                    let compressed = compression::gzip(response).await;
+                    compressed.map_err(|error| handler::after_handler(error, terms.is_read_only))
                 } else {
                     Ok(response)
                 }
@@ -266,13 +298,17 @@ impl RouteRule {
             }
 
             let text = match self.route.input {
-                Input::Post => read_body(headers, body, bytes_max).await?,
+                Input::Post => read_body(headers, body, terms.body_bytes_max).await?,
                 Input::Get | Input::Upload => Vec::new(),
             };
             let attempt = || respond(Body::from(text.clone()));
             Ok::<_, AdminError>(RequestMemory::repeat(&account.memory, attempt).await?)
         };
         let (response, memory) = admission.scope(serving).await?;
-        Ok(charged_body::send(response?, memory, slot))
+        Ok(charged_body::send(
+            response?,
+            (memory, account.memory),
+            slot,
+        ))
     }
 }

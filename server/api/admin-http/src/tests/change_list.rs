@@ -161,7 +161,8 @@ async fn changes_are_charged_to_the_memory_pool() {
     let reserve = || member.handle.memory().client().try_reserve_exact(256 << 10);
     let held = Vec::from_iter(std::iter::from_fn(reserve));
     let release = async {
-        wait_until("a request waits", async || held[0].must_give_way(true)).await;
+        let pool = member.handle.memory();
+        wait_until("a request waits", async || pool.waiting_requests() > 0).await;
         drop(held);
     };
 

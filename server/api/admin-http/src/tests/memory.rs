@@ -10,12 +10,17 @@ use kvorum_admin_api::{
     BulkChange, BulkChangeState, ByteString, KeyListing, KeyOutline, KeySearchPage, StorageUsage,
 };
 use kvorum_member::{Administrator, ConnectionInfo, MemberOptions, MemoryPool};
+use kvorum_pki::local_socket::ADMIN_SOCKET;
+use kvorum_tests::process::TestDir;
 use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::UnixStream;
 use tower::ServiceExt as _;
 
 use super::bulk_changes::finished;
 use super::harness::{TestConsole, TestMember, member_options, wait_until};
 use crate::routes::administrator_guard;
+use crate::socket;
 
 const MIB: usize = 1 << 20;
 
@@ -78,17 +83,26 @@ async fn response_is_charged_until_it_is_sent() {
 }
 
 #[tokio::test]
-async fn unread_response_gives_way_and_does_not_look_complete() {
+async fn connection_with_an_unread_response_gives_way() {
     let console = console(16 * MIB).await;
     let pool = console.member.handle.memory();
     console.member.put("big", &vec![b'v'; MIB]).await;
-    let unread = on_socket(&console, "GET", "/key/value?key=big", Body::empty()).await;
+
+    let dir = TestDir::new("unread");
+    let router = administrator_guard::router(console.state());
+    tokio::spawn(socket::serve(dir.path(), "a", router).expect("it listens"));
+    let connected = UnixStream::connect(dir.path().join(ADMIN_SOCKET)).await;
+    let mut unread = connected.expect("it listens");
+    let request = b"GET /admin/v1/key/value?key=big HTTP/1.1\r\nhost: localhost\r\n\r\n";
+    unread.write_all(request).await.expect("open");
+    unread.read_u8().await.expect("the response begins");
 
     let others = pool.client().reserve_exact(2 * MIB).await;
     let waiting = pool.client().reserve_exact(13 * MIB + MIB / 2).await;
-
     assert!(others.is_ok() && waiting.is_ok());
-    assert!(unread.into_body().collect().await.is_err());
+
+    let received = unread.read_to_end(&mut Vec::new()).await;
+    assert!(received.expect("it is closed") < MIB);
 }
 
 #[tokio::test]

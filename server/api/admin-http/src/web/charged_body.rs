@@ -4,22 +4,36 @@
 
 use std::sync::Arc;
 use std::task::{Poll, ready};
-use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream, HttpBody as _};
 use axum::http::header;
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
-use kvorum_member::AdminError;
-use kvorum_member::request_memory::{self, RequestMemory};
+use kvorum_member::request_memory::{self, RequestAccount, RequestMemory};
+use kvorum_member::{AdminError, Transfer};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio::time::timeout;
 
 /// Size of the parts in which a response is passed to its connection, in bytes.
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Time without progress after which a response is abandoned if other requests wait for its memory.
-const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns a request's body, such that its connection has a transfer whenever the reader waits for the client.
+pub(crate) fn track(body: Body, account: &RequestAccount) -> Body {
+    let (mut chunks, account) = (body.into_data_stream(), account.clone());
+    let mut transfer = None;
+
+    Body::from_stream(stream::poll_fn(move |task| {
+        let polled = chunks.poll_next_unpin(task);
+        match &polled {
+            Poll::Pending => {
+                transfer.get_or_insert_with(|| account.begin_transfer());
+            }
+            Poll::Ready(Some(Ok(_))) => transfer.iter().for_each(Transfer::advance),
+            Poll::Ready(_) => transfer = None,
+        }
+        polled
+    }))
+}
 
 /// Returns a request's body in chunks that count as the memory of the request that reads them.
 pub(crate) fn receive(body: Body) -> Body {
@@ -39,12 +53,20 @@ pub(crate) fn receive(body: Body) -> Body {
 /// What a response holds until its connection has dropped the last chunk.
 struct Holdings {
     memory: RequestMemory,
+    account: RequestAccount,
     _slot: Option<OwnedSemaphorePermit>,
 }
 
 struct Chunk {
     bytes: Box<[u8]>,
+    transfer: Transfer,
     _holdings: Arc<Holdings>,
+}
+
+impl Drop for Chunk {
+    fn drop(&mut self) {
+        self.transfer.advance();
+    }
 }
 
 impl AsRef<[u8]> for Chunk {
@@ -60,7 +82,7 @@ type Next = Result<Option<Bytes>, AdminError>;
 /// is charged too.
 pub(crate) fn send(
     response: Response,
-    memory: RequestMemory,
+    (memory, account): (RequestMemory, RequestAccount),
     slot: Option<OwnedSemaphorePermit>,
 ) -> Response {
     let (mut head, body) = response.into_parts();
@@ -69,10 +91,11 @@ pub(crate) fn send(
         head.headers.insert(header::CONTENT_LENGTH, length.into());
     }
 
-    // A connection that its client does not read stops polling the body, so a task has to notice that.
+    // A task produces the body, so that its memory is freed where it is measured, even if the connection ends first.
     let (sender, mut receiver) = mpsc::channel(1);
     let holdings = Arc::new(Holdings {
         memory,
+        account,
         _slot: slot,
     });
     tokio::spawn(async move {
@@ -135,15 +158,13 @@ async fn forward_frame(
         let memory = &holdings.memory;
         memory.trim(unmeasured_bytes + buffered_bytes(holdings) + part.len());
 
-        let permit = loop {
-            match timeout(STALL_TIMEOUT, sender.reserve()).await {
-                Ok(Ok(permit)) => break permit,
-                Err(_) if !memory.must_give_way() => {}
-                _ => return Err(AdminError::unavailable("the client has stopped reading")),
-            }
-        };
+        // Begun before the wait, so that the transfers of consecutive chunks leave no gap.
+        let transfer = holdings.account.begin_transfer();
+        let permit = sender.reserve().await;
+        let permit = permit.map_err(|_| AdminError::unavailable("the client has disconnected"))?;
         permit.send(Ok(Some(Bytes::from_owner(Chunk {
             bytes: part.into(),
+            transfer,
             _holdings: Arc::clone(holdings),
         }))));
     }

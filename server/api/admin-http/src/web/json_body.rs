@@ -1,6 +1,4 @@
-//! Parsing of JSON request bodies, with size and time limits.
-
-use std::time::Duration;
+//! Parsing of JSON request bodies, with a size limit.
 
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
@@ -13,8 +11,6 @@ use serde_json::Value;
 pub(crate) const FORM_BYTES_MAX: usize = 16 * 1024;
 /// 2^53, up to which an `f64` represents every integer exactly.
 const INTEGER_MAX: f64 = 9_007_199_254_740_992.0;
-/// Time limit for receiving a body.
-const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// A value in a body is there as text, parsed and decoded at the same time.
 const BODY_COPIES: usize = 3;
 
@@ -57,25 +53,20 @@ pub(crate) async fn read_body(
     let declared_bytes = declared.unwrap_or(0);
     request_memory::reserve(BODY_COPIES * declared_bytes).await?;
 
-    let receive = async {
-        let mut text = Vec::with_capacity(declared_bytes);
-        let mut chunks = body.into_data_stream();
-        while let Some(chunk) = chunks.next().await {
-            let chunk =
-                chunk.map_err(|_| AdminError::invalid("failed to read the request body"))?;
-            let bytes = text.len() + chunk.len();
-            if bytes > bytes_max {
-                return Err(too_large());
-            }
-            if bytes > text.capacity() {
-                request_memory::reserve((BODY_COPIES - 1) * bytes).await?;
-            }
-            text.extend_from_slice(&chunk);
+    let mut text = Vec::with_capacity(declared_bytes);
+    let mut chunks = body.into_data_stream();
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk.map_err(|_| AdminError::invalid("failed to read the request body"))?;
+        let bytes = text.len() + chunk.len();
+        if bytes > bytes_max {
+            return Err(too_large());
         }
-        Ok(text)
-    };
-    let received = tokio::time::timeout(BODY_TIMEOUT, receive).await;
-    received.map_err(|_| AdminError::invalid("timed out reading the request body"))?
+        if bytes > text.capacity() {
+            request_memory::reserve((BODY_COPIES - 1) * bytes).await?;
+        }
+        text.extend_from_slice(&chunk);
+    }
+    Ok(text)
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Option<T> {

@@ -134,7 +134,12 @@ pub(crate) async fn start(
     let call = StreamCall {
         guard: guard.into_owned(&info.limiter),
         origin,
-        messages: MessageStream::new(body, &cx.message_limits, &info.limiter, metadata.encoding),
+        messages: MessageStream::new(
+            body,
+            cx.options.message_bytes_max(),
+            info,
+            metadata.encoding,
+        ),
         out: ResponseStream {
             next: Rc::clone(&next),
             unsent: SharedBacklog::new(info.limiter.memory.stream_buffers(), UNSENT_FREE_BYTES),

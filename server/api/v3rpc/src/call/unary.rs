@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use http::HeaderMap;
 use kvorum_core::Error;
-use kvorum_member::{CallerIdentity, MemoryReservation, REPLY_FREE_BYTES};
+use kvorum_member::{CallerIdentity, MemoryClient, MemoryReservation, REPLY_FREE_BYTES};
 use kvorum_proto::REJECT_DISCARDED_PASSWORD;
 use tokio::{sync::SemaphorePermit, time::Sleep};
 
@@ -29,6 +29,7 @@ use crate::grpc::message_stream::{MessageStream, RequestBody};
 use crate::grpc::response_writer::EncodedResponse;
 use crate::limits::client::{ClientLimiter, OpenStreamGuard};
 use crate::limits::receive::MESSAGE_COPIES;
+use crate::limits::small_calls::CALL_BYTES;
 use crate::limits::txn::list_bytes;
 use crate::metrics::CallRecord;
 use crate::route::{Route, Unary};
@@ -39,18 +40,15 @@ use crate::services::{audit, kv};
 /// Memory of a lock or a campaign that waits, with its watcher, in bytes.
 const BLOCKING_CALL_BYTES: usize = 16 * 1024;
 
-/// Response with the call permit, which is released once the response can be sent.
-pub(crate) type UnaryResponse<'a> = (EncodedResponse, Option<SemaphorePermit<'a>>);
-
 /// Handles one call and records its metrics.
-pub(crate) async fn handle<'a>(
+pub(crate) async fn handle(
     cx: &IoContext,
-    info: &'a ConnectionInfo,
+    info: &ConnectionInfo,
     route: &Route,
     rpc: Unary,
-    headers: &'a HeaderMap,
+    headers: &HeaderMap,
     body: RequestBody,
-) -> Result<UnaryResponse<'a>, Status> {
+) -> Result<EncodedResponse, Status> {
     let mut record = CallRecord::new(&route.metrics);
     let ready = cx.check_ready(route, info.identity.is_local()).await;
     // The wait for a starting member does not make a request slow.
@@ -76,7 +74,7 @@ pub(crate) async fn handle<'a>(
     record.is_probe = call_head.is_probe.get();
     match &outcome {
         Err(status) => record.code = status.code,
-        Ok((response, _)) => {
+        Ok(response) => {
             record.code = Code::Ok;
             route.metrics.sent.increment(1);
             cx.bytes.count_sent(response.message_bytes());
@@ -164,13 +162,13 @@ struct CallHead<'a> {
 }
 
 /// Receives the message, checks access and handles the call.
-async fn handle_call<'a>(
+async fn handle_call(
     cx: &IoContext,
     route: &Route,
     rpc: Unary,
-    call_head: &CallHead<'a>,
+    call_head: &CallHead<'_>,
     body: RequestBody,
-) -> Result<UnaryResponse<'a>, Status> {
+) -> Result<EncodedResponse, Status> {
     let limiter = &call_head.connection.limiter;
     let copies = body.response_copies();
     let (message, mut reservation) = receive(cx, route, rpc, call_head, body).await?;
@@ -189,8 +187,8 @@ async fn handle_call<'a>(
     } else {
         message.len()
     };
+    let permit = admit(call_head.connection, uncharged_bytes).await?;
     let _message_memory = (call_head.connection.small_calls).hold(uncharged_bytes * MESSAGE_COPIES);
-    let permit = limiter.acquire_call(uncharged_bytes).await?;
 
     // Blocking calls acquire a permit for each step instead.
     let permit = (!rpc.is_blocking()).then_some(permit);
@@ -220,36 +218,36 @@ async fn handle_call<'a>(
         let open = call_head.stream_guard.take();
         caller.stream_guard = open.map(|open| Arc::new(open.into_owned(limiter)));
         let connection = call_head.connection;
-        let result = Box::pin(handle_blocking(cx, connection, caller, route, &message)).await;
-        return result.map(|response| (response, None));
+        return Box::pin(handle_blocking(cx, connection, caller, route, &message)).await;
     }
 
-    let mut result = call(
-        cx,
-        call_head.connection,
-        &caller,
-        route,
-        rpc,
-        &txn,
-        (message.clone(), reservation),
-    )
-    .await;
+    let connection = call_head.connection;
+    let attempt = |reservation| {
+        let request = (message.clone(), reservation);
+        call(cx, connection, &caller, route, rpc, &txn, request)
+    };
+    let mut result = attempt(reservation).await;
+    drop(permit);
 
-    // A thousand reads can complete at once. One whose response does not fit is repeated when it does.
+    // A thousand reads can complete at once. One whose response does not fit is repeated when it does. A response that is
+    // smaller than its call only takes the call's place.
     let response_bytes = result.as_ref().map_or(0, EncodedResponse::message_bytes);
     let is_read = rpc == Unary::Range || txn.is_read_only.get();
-    let small_calls = &call_head.connection.small_calls;
-    let lacks_room = response_bytes <= REPLY_FREE_BYTES && !small_calls.fits(response_bytes);
-    if lacks_room && !is_read && rpc.is_kv() && !fits_pool(cx, limiter, response_bytes) {
+    let lacks_room = (CALL_BYTES..=REPLY_FREE_BYTES).contains(&response_bytes)
+        && !connection.unread_responses.fits(response_bytes);
+    if lacks_room && !is_read && rpc.is_kv() && !fits_pool(cx, &connection.memory, response_bytes) {
         result = Err(Error::ResponseOmitted.into());
     } else if lacks_room && is_read {
         drop(result);
         result = Box::pin(async {
-            let _memory = small_calls.wait_for(response_bytes).await?;
-            let mut reservation = limiter.memory.reserve();
+            // Waits without a permit, which the client's other connections may need.
+            let _room = connection.unread_responses.wait_for(response_bytes).await;
+            let _permit = limiter.acquire_step().await;
+            cx.cert_connections.check(&connection.identity)?;
+
+            let mut reservation = connection.memory.reserve();
             reservation.set_response_copies(copies);
-            let request = (message.clone(), reservation);
-            call(cx, call_head.connection, &caller, route, rpc, &txn, request).await
+            attempt(reservation).await
         })
         .await;
     }
@@ -281,7 +279,27 @@ async fn handle_call<'a>(
     let sent_bytes = result.as_ref().map_or(0, EncodedResponse::message_bytes);
     traffic::record_call(cx, route, &completed, sent_bytes);
     slow_request::record(cx, route, completed, is_read_only_txn);
-    result.map(|response| (response, permit))
+    result
+}
+
+/// Waits until the connection has room for more responses, and for a permit. `message_bytes` are charged meanwhile.
+async fn admit(
+    connection: &ConnectionInfo,
+    message_bytes: usize,
+) -> Result<SemaphorePermit<'_>, Status> {
+    if connection.unread_responses.fits(0)
+        && let Some(permit) = connection.limiter.try_acquire_call()
+    {
+        return Ok(permit);
+    }
+
+    let _message_memory = connection.small_calls.try_hold(message_bytes)?;
+    // Boxed, as calls rarely wait.
+    let waiting = Box::pin(async {
+        drop(connection.unread_responses.wait_for(0).await);
+        connection.limiter.acquire_step().await
+    });
+    Ok(waiting.await)
 }
 
 /// Receives the message of a call, with its reservation.
@@ -292,8 +310,9 @@ async fn receive(
     call_head: &CallHead<'_>,
     body: RequestBody,
 ) -> Result<(Bytes, MemoryReservation), Status> {
-    let limiter = &call_head.connection.limiter;
-    let mut messages = MessageStream::unary(body, &cx.message_limits, limiter, call_head.encoding);
+    let bytes_max = cx.options.message_bytes_max();
+    let mut messages =
+        MessageStream::unary(body, bytes_max, call_head.connection, call_head.encoding);
 
     let received = messages.recv_unary().await;
     if let Err(status) = &received {
@@ -303,9 +322,9 @@ async fn receive(
 }
 
 /// Returns `true` if the pool has unused memory for a response. That of a write cannot wait, so it may exceed its client's share.
-fn fits_pool(cx: &IoContext, limiter: &ClientLimiter, bytes: usize) -> bool {
+fn fits_pool(cx: &IoContext, memory: &Arc<MemoryClient>, bytes: usize) -> bool {
     // Requests are granted some memory even in a full pool, so the reservation alone does not tell.
-    let reservation = Arc::clone(&limiter.memory).try_reserve_exact(bytes);
+    let reservation = Arc::clone(memory).try_reserve_exact(bytes);
     reservation.is_some() && cx.handle.memory().unused_bytes() > 0
 }
 

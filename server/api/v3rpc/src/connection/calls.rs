@@ -43,7 +43,7 @@ struct Shared {
 pub(crate) enum Watchdog {
     /// The call as a whole has taken too long.
     Call,
-    /// The client does not read its responses.
+    /// The client sends more requests ahead than it may have.
     Message,
 }
 
@@ -120,8 +120,8 @@ impl Future for Call {
 #[derive(Debug)]
 pub(crate) struct OpenCall {
     calls: Rc<Cell<usize>>,
-    /// Memory of the call and its response, if it has no reservation. A clone has none.
-    pub(crate) memory: Option<BacklogItem>,
+    /// Memory of the call, without its messages. A clone has none.
+    _memory: Option<BacklogItem>,
 }
 
 impl OpenCall {
@@ -130,7 +130,7 @@ impl OpenCall {
         calls.set(calls.get() + 1);
         Self {
             calls: Rc::clone(calls),
-            memory,
+            _memory: memory,
         }
     }
 }

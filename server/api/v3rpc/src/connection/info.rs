@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue, header};
-use kvorum_member::ReadReceipt;
+use kvorum_member::{ConnectionProgress, MemoryClient, ReadReceipt};
 use kvorum_telemetry::ClientOrigin;
 use kvorum_telemetry::clients::instances::ClientConnection;
 
@@ -33,6 +33,9 @@ pub(crate) struct ConnectionInfo {
     /// Its entry in the table of instances.
     pub(crate) client: Arc<ClientConnection>,
     pub(crate) limiter: Arc<ClientLimiter>,
+    pub(crate) progress: Arc<ConnectionProgress>,
+    /// The client's account in the memory pool, as this connection uses it.
+    pub(crate) memory: Arc<MemoryClient>,
     /// Unread responses of this connection.
     pub(crate) unread_responses: Arc<UnreadResponses>,
     /// Whether the client reads its watch events. Over HTTP/1, which has no pings, it is never overdue.

@@ -106,10 +106,8 @@ fn manual_lists_each_limit() {
 
     let of_member = (0..u32::from(u8::MAX)).map(|code| Status::from(Error::from_code(code)));
     let of_client = [
-        ClientLimitError::QueuedCalls(1),
         ClientLimitError::OpenStreams(1),
-        ClientLimitError::QueuedBytes(1),
-        ClientLimitError::UnreadBytes(1),
+        ClientLimitError::CallMemory,
         ClientLimitError::Memory,
         ClientLimitError::Snapshots,
     ];

@@ -3,6 +3,7 @@
 //! All other requests are rejected here, on the I/O thread, so that they cannot load the thread of the control plane.
 
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use axum::body::Body;
 use futures_util::{StreamExt as _, stream};
@@ -50,8 +51,8 @@ pub(super) async fn respond(
         key: info.identity.key(),
         ..kvorum_member::ConnectionInfo::default()
     });
-    head.extensions
-        .insert(std::sync::Arc::clone(&info.limiter.memory));
+    head.extensions.insert(Arc::clone(&info.limiter.memory));
+    head.extensions.insert(Arc::clone(&info.progress));
     let request = Request::from_parts(head, Body::new(body));
 
     match api.runtime.spawn(serve(api.clone(), request, permit)).await {
@@ -100,7 +101,7 @@ async fn admit(
     }
 
     head.extensions.insert(VerifiedUser(user.to_owned()));
-    Ok(Some(info.limiter.acquire_detached().await?))
+    Ok(Some(info.limiter.acquire_detached().await))
 }
 
 /// Runs on the thread of the control plane. The body is produced there too, so that an export delays no client.

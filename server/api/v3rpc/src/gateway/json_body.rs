@@ -1,19 +1,15 @@
-//! Reads JSON values from a request body, within size and time limits.
+//! Reads JSON values from a request body, within a size limit.
 
-use std::{borrow::Cow, pin::Pin, sync::Arc};
+use std::{pin::Pin, sync::Arc};
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::body::Body;
-use kvorum_core::Error;
-use kvorum_member::{MemoryClient, MemoryReservation};
-use tokio::time::{Instant, timeout, timeout_at};
+use kvorum_member::{MemoryClient, MemoryReservation, Transfer};
 
 use super::transcode::{JsonSplitter, TranscodeError};
 use crate::error::{Code, Status};
-use crate::limits::receive::{
-    MESSAGE_COPIES, MessageLimits, RECEIVE_FREE_BYTES, RECEIVE_STALL_TIMEOUT,
-};
+use crate::limits::receive::{MESSAGE_COPIES, RECEIVE_FREE_BYTES};
 
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -55,30 +51,34 @@ pub(super) struct JsonBody {
     body: HttpBody,
     values: JsonSplitter,
     has_ended: bool,
-    limits: MessageLimits,
+    message_bytes_max: usize,
     memory: Arc<MemoryClient>,
     /// Memory for the incomplete value, unless it is small.
     reservation: Option<MemoryReservation>,
-    /// Deadline for the incomplete value.
-    deadline: Option<Instant>,
+    /// Set while the incomplete value waits for the client.
+    transfer: Option<Transfer>,
 }
 
 impl JsonBody {
-    pub(super) fn new(body: HttpBody, limits: &MessageLimits, memory: &Arc<MemoryClient>) -> Self {
+    pub(super) fn new(
+        body: HttpBody,
+        message_bytes_max: usize,
+        memory: &Arc<MemoryClient>,
+    ) -> Self {
         Self {
             body,
             values: JsonSplitter::default(),
             has_ended: false,
-            limits: *limits,
+            message_bytes_max,
             memory: Arc::clone(memory),
             reservation: None,
-            deadline: None,
+            transfer: None,
         }
     }
 
     /// Returns the first value of the body with its reservation, and ignores the rest. An empty body counts as `{}`.
     pub(super) async fn single(&mut self) -> Result<Value, Status> {
-        self.deadline = Some(Instant::now() + self.limits.body_timeout);
+        self.transfer = Some(self.memory.begin_transfer());
         let value = self.next_with_memory().await?;
         Ok(value.unwrap_or((Bytes::from_static(b"{}"), None)))
     }
@@ -97,37 +97,27 @@ impl JsonBody {
                 self.values.next()?
             };
             if value.is_some() || self.has_ended {
-                // The timer restarts with the first byte of the next value.
-                self.deadline = None;
+                self.transfer = None;
                 let reservation = self.reservation.take();
                 return Ok(value.map(|json| (json, reservation)));
             }
 
             self.reserve().await?;
-            if self.deadline.is_none() && self.values.buffered_bytes() > 0 {
-                self.deadline = Some(Instant::now() + self.limits.body_timeout);
+            if self.transfer.is_none() && self.values.buffered_bytes() > 0 {
+                self.transfer = Some(self.memory.begin_transfer());
             }
-
-            match self.deadline {
-                None => self.receive().await?,
-                Some(deadline) => match timeout_at(deadline, self.receive()).await {
-                    Ok(received) => received?,
-                    Err(_) => {
-                        let text = "kvorum: timed out receiving the JSON message";
-                        return Err(limit(Code::DeadlineExceeded, text));
-                    }
-                },
-            }
+            self.receive().await?;
         }
     }
 
     /// Reserves memory for the rest of a large value, waiting if necessary.
     async fn reserve(&mut self) -> Result<(), BodyError> {
         let buffered_bytes = self.values.buffered_bytes();
-        let max = value_bytes_max(&self.limits);
+        // Base64 adds a third, and the rest is for field names and whitespace.
+        let max = self.message_bytes_max.saturating_mul(2);
         if buffered_bytes > max {
             let text = format!("kvorum: a JSON message is larger than max ({max} bytes)");
-            return Err(limit(Code::ResourceExhausted, text));
+            return Err(BodyError::Limit(Status::new(Code::ResourceExhausted, text)));
         }
 
         if self.reservation.is_none() && buffered_bytes > RECEIVE_FREE_BYTES {
@@ -138,7 +128,10 @@ impl JsonBody {
                 .and_then(|bytes| usize::try_from(bytes).ok());
             let bytes = rest.map_or(max, |rest| max.min(buffered_bytes.saturating_add(rest)));
             // The call keeps this reservation, so that it need not wait again. Base64 has three bytes in four characters.
-            let bytes = bytes.min(self.limits.message_bytes_max) * MESSAGE_COPIES / 4 * 3;
+            let bytes = bytes.min(self.message_bytes_max) * MESSAGE_COPIES / 4 * 3;
+
+            // The client cannot send while the value waits for memory.
+            self.transfer = None;
             let reserved = Arc::clone(&self.memory).reserve_exact(bytes).await;
             self.reservation = Some(reserved.map_err(|error| BodyError::Limit(error.into()))?);
         }
@@ -146,26 +139,15 @@ impl JsonBody {
         Ok(())
     }
 
-    /// Receives more of the body. Fails if the client stops sending while other requests wait for the reserved memory.
+    /// Receives more of the body.
     async fn receive(&mut self) -> Result<(), BodyError> {
-        let frame = loop {
-            let Some(reservation) = &self.reservation else {
-                break self.body.frame().await;
-            };
-            if let Ok(frame) = timeout(RECEIVE_STALL_TIMEOUT, self.body.frame()).await {
-                break frame;
-            }
-            if reservation.must_give_way(true) {
-                return Err(BodyError::Limit(Error::MemoryLimit.into()));
-            }
-        };
-
-        match frame {
+        match self.body.frame().await {
             None => self.has_ended = true,
             Some(Err(_)) => return Err(BodyError::Transport),
             Some(Ok(frame)) => {
                 if let Ok(chunk) = frame.into_data() {
                     self.values.push(&chunk);
+                    self.transfer.iter().for_each(Transfer::advance);
                 }
             }
         }
@@ -173,19 +155,11 @@ impl JsonBody {
     }
 }
 
-fn limit(code: Code, text: impl Into<Cow<'static, str>>) -> BodyError {
-    BodyError::Limit(Status::new(code, text))
-}
-
-/// Returns the maximum size of a JSON message: base64 adds a third, and the rest is for field names and whitespace.
-const fn value_bytes_max(limits: &MessageLimits) -> usize {
-    limits.message_bytes_max.saturating_mul(2)
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
+    use futures_util::FutureExt as _;
     use futures_util::stream::{self, StreamExt as _};
     use http_body_util::StreamBody;
     use hyper::body::Frame;
@@ -193,30 +167,23 @@ mod tests {
 
     use super::*;
 
-    const LONG: Duration = Duration::from_secs(3600);
-
     /// Returns a body that yields these chunks and then stalls.
-    fn json_body(chunks: &[&'static str], body_timeout: Duration) -> JsonBody {
+    fn json_body(chunks: &[&'static str]) -> JsonBody {
         let chunks = chunks.iter().map(|chunk| Ok(chunk.as_bytes())).collect();
-        with_end(chunks, stream::pending().boxed(), body_timeout)
+        with_end(chunks, stream::pending().boxed())
     }
 
     fn with_end(
         chunks: Vec<Result<&'static [u8], BoxError>>,
         end: stream::BoxStream<'static, Result<Frame<Bytes>, BoxError>>,
-        body_timeout: Duration,
     ) -> JsonBody {
         let frame = |chunk| Frame::data(Bytes::from_static(chunk));
         let frames = stream::iter(chunks.into_iter().map(move |chunk| chunk.map(frame)));
-        let limits = MessageLimits {
-            message_bytes_max: 5,
-            body_timeout,
-        };
         let body = Box::pin(StreamBody::new(frames.chain(end)));
         JsonBody::new(
             body,
-            &limits,
-            &MemoryPool::new(1 << 20, 0, LONG, drop).client(),
+            5,
+            &MemoryPool::new(1 << 20, 0, Duration::ZERO, drop).client(),
         )
     }
 
@@ -226,7 +193,7 @@ mod tests {
 
     #[tokio::test]
     async fn yields_messages_before_body_ends() {
-        let mut json_body = json_body(&["{\"a\" ", ":1}{", "}"], LONG);
+        let mut json_body = json_body(&["{\"a\" ", ":1}{", "}"]);
         for expected in ["{\"a\" :1}", "{}"] {
             let json = next(&mut json_body)
                 .await
@@ -241,7 +208,7 @@ mod tests {
     async fn transport_error_is_not_empty_message() {
         for prefix in ["", "{", "{} "] {
             let chunks = vec![Ok(prefix.as_bytes()), Err("connection reset".into())];
-            let mut json_body = with_end(chunks, stream::empty().boxed(), LONG);
+            let mut json_body = with_end(chunks, stream::empty().boxed());
             if prefix.starts_with("{}") {
                 next(&mut json_body)
                     .await
@@ -260,31 +227,17 @@ mod tests {
 
     #[tokio::test]
     async fn rejects_oversized_message() {
-        let mut json_body = json_body(&["{\"a\":\"", "01234567"], LONG);
+        let mut json_body = json_body(&["{\"a\":\"", "01234567"]);
         let status = next(&mut json_body).await.expect_err("too large");
         let text = "kvorum: a JSON message is larger than max (10 bytes)";
         assert_eq!(status, Status::new(Code::ResourceExhausted, text));
     }
 
-    #[tokio::test]
-    async fn stalled_message_times_out() {
-        let mut slow = json_body(&["{"], Duration::ZERO);
-        let status = next(&mut slow).await.expect_err("too slow");
-        assert_eq!(status.code, Code::DeadlineExceeded);
-        // For a single message, the timeout also covers the first byte.
-        let mut empty = json_body(&[], Duration::ZERO);
-        let status = empty.single().await.expect_err("too slow");
-        assert_eq!(status.code, Code::DeadlineExceeded);
-    }
-
-    #[tokio::test]
-    async fn incomplete_message_holds_reservation() {
-        let mut partial = json_body(
-            &["\"", "1".repeat(RECEIVE_FREE_BYTES).leak()],
-            Duration::ZERO,
-        );
-        partial.limits.message_bytes_max = 2 * RECEIVE_FREE_BYTES;
-        assert!(next(&mut partial).await.is_err(), "incomplete");
-        assert!(partial.reservation.is_some());
+    #[test]
+    fn incomplete_message_holds_reservation() {
+        let mut partial = json_body(&["\"", "1".repeat(RECEIVE_FREE_BYTES).leak()]);
+        partial.message_bytes_max = 2 * RECEIVE_FREE_BYTES;
+        assert!(next(&mut partial).now_or_never().is_none(), "incomplete");
+        assert!(partial.reservation.is_some() && partial.transfer.is_some());
     }
 }

@@ -163,12 +163,12 @@ async fn serve_endpoint(
     };
     let from = info.from.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
     let limiter = limiters.get(ClientKey::new(&ClientIdentity::Anonymous, from));
-    match limiter.acquire_detached().await {
-        Ok(permit) => {
+    match limiter.acquire_probe().await {
+        Some(permit) => {
             let response = endpoints::respond(cx, info, request, permit).await;
             response.map(ReplyBody::full)
         }
-        Err(_) => reply::text(StatusCode::TOO_MANY_REQUESTS, TOO_MANY_REQUESTS_TEXT),
+        None => reply::text(StatusCode::TOO_MANY_REQUESTS, TOO_MANY_REQUESTS_TEXT),
     }
 }
 

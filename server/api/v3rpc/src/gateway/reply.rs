@@ -1,11 +1,9 @@
 //! HTTP responses of the gateway: bodies, status codes and JSON errors.
 
 use std::{
-    cell::RefCell,
     convert::Infallible,
-    io,
     pin::Pin,
-    rc::{Rc, Weak},
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -20,13 +18,14 @@ use futures_util::{
 use http::{HeaderValue, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::{Body, Frame, SizeHint};
-use kvorum_member::MemoryReservation;
+use kvorum_member::{MemoryReservation, Transfer};
 use serde_json::json;
 
 use crate::{
+    connection::info::ConnectionInfo,
     error::{Code, Status},
-    grpc::response_writer::STALL_TIMEOUT,
     http::{escape_html, go_error},
+    limits::small_calls::CALL_BYTES,
 };
 
 /// Size of the chunks in which a large response is passed to hyper.
@@ -110,45 +109,44 @@ pub(super) fn http_status(code: Code) -> StatusCode {
     StatusCode::from_u16(number).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
-/// Returns the response of a unary call. A large one holds its memory reservation until it has been sent.
-pub(super) fn message(json: Bytes, reservation: MemoryReservation) -> Response<ReplyBody> {
+/// Bytes that keep a guard until the connection has dropped their last slice.
+struct Guarded<G>(Bytes, G);
+
+impl<G> AsRef<[u8]> for Guarded<G> {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+/// Guard of one chunk of a large response.
+struct ChunkGuard(Arc<(Transfer, MemoryReservation)>);
+
+impl Drop for ChunkGuard {
+    fn drop(&mut self) {
+        self.0.0.advance();
+    }
+}
+
+/// Returns the response of a unary call, which is charged until it has been sent. A large one keeps its reservation for that.
+pub(super) fn message(
+    mut json: Bytes,
+    reservation: MemoryReservation,
+    info: &ConnectionInfo,
+) -> Response<ReplyBody> {
     if !reservation.is_large() {
+        // The charge for the call has ended with its handler.
+        let charge = info.unread_responses.charge(CALL_BYTES + json.len());
+        let json = Bytes::from_owner(Guarded(json, charge));
         return json_response(StatusCode::OK, ReplyBody::full(json));
     }
 
-    let unsent = Rc::new(RefCell::new(Some((json, reservation))));
-    tokio::task::spawn_local(abandon_if_stalled(Rc::downgrade(&unsent)));
+    let holdings = Arc::new((info.memory.begin_transfer(), reservation));
     let chunks = std::iter::from_fn(move || {
-        let mut unsent = unsent.borrow_mut();
-        let Some((json, _)) = &mut *unsent else {
-            return Some(Err(io::Error::from(io::ErrorKind::TimedOut)));
-        };
-        // Copied, because a slice would keep the entire buffer alive.
-        let chunk = Bytes::copy_from_slice(&json.split_to(json.len().min(CHUNK_BYTES)));
-        (!chunk.is_empty()).then(|| Ok(Frame::data(chunk)))
+        let chunk = json.split_to(json.len().min(CHUNK_BYTES));
+        let guard = || ChunkGuard(Arc::clone(&holdings));
+        (!chunk.is_empty()).then(|| Bytes::from_owner(Guarded(chunk, guard())))
     });
-    let body = StreamBody::new(stream::iter(chunks));
-    json_response(StatusCode::OK, ReplyBody::new(body))
-}
-
-/// Frees the rest of a response if its client stops reading while others wait for the memory. The body is not polled
-/// meanwhile, so it cannot do that itself.
-async fn abandon_if_stalled(unsent: Weak<RefCell<Option<(Bytes, MemoryReservation)>>>) {
-    let mut bytes_before = usize::MAX;
-    loop {
-        tokio::time::sleep(STALL_TIMEOUT).await;
-        let Some(unsent) = unsent.upgrade() else {
-            return;
-        };
-
-        let abandoned = unsent.borrow_mut().take_if(|(json, reservation)| {
-            let is_stalled = std::mem::replace(&mut bytes_before, json.len()) == json.len();
-            reservation.must_give_way(is_stalled)
-        });
-        if abandoned.is_some() {
-            return;
-        }
-    }
+    json_response(StatusCode::OK, ReplyBody::streaming(stream::iter(chunks)))
 }
 
 /// Returns the response of a failed call.

@@ -66,9 +66,9 @@ impl Chunks {
         (chunk.into(), bytes)
     }
 
-    /// Copies a piece of a large part. A slice would keep the entire part in memory until the client reads it.
+    /// Returns a piece of a large part, whose memory is free only after the last one.
     fn take_piece(&mut self, part: Bytes, bytes: usize) -> (Bytes, usize) {
-        let piece = Bytes::copy_from_slice(&part[self.taken_bytes..][..bytes]);
+        let piece = part.slice(self.taken_bytes..self.taken_bytes + bytes);
         self.taken_bytes += bytes;
         if self.taken_bytes == part.len() {
             return (piece, std::mem::take(&mut self.taken_bytes));

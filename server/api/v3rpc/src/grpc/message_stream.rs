@@ -1,8 +1,8 @@
-//! Request messages of a call, received within a timeout and with memory from the pool.
+//! Request messages of a call, received with memory from the pool.
 //!
 //! The length of a message arrives before its content. If the message is not complete, the call reserves memory for
 //! that length before the client may send the rest, so the memory for incomplete messages of all clients is bounded.
-//! The message must arrive within a time that depends on its length, so that no client can hold the memory forever.
+//! A message has no deadline. It is a transfer of its connection, which gives way if it stalls while others wait.
 
 use std::{
     future::poll_fn,
@@ -10,26 +10,20 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
-    time::Duration,
 };
 
 use bytes::Bytes;
 use futures_util::{future::LocalBoxFuture, stream, stream::LocalBoxStream};
 use hyper::body::{Body as _, Incoming};
 use kvorum_core::Error;
-use kvorum_member::MemoryReservation;
-use tokio::time::{Sleep, sleep};
+use kvorum_member::{MemoryClient, MemoryReservation, Transfer};
 
+use crate::connection::info::ConnectionInfo;
 use crate::error::{Code, Status};
 use crate::grpc::compression::Encoding;
-use crate::grpc::framing::{MessageDecoder, PREFIX_BYTES};
+use crate::grpc::framing::MessageDecoder;
 use crate::limits::client::ClientLimiter;
-use crate::limits::receive::{
-    MESSAGE_COPIES, MessageLimits, RECEIVE_FREE_BYTES, RECEIVE_STALL_TIMEOUT,
-};
-
-/// Minimum transfer rate of a client, after the initial timeout.
-const BYTES_PER_SECOND_MIN: u64 = 16 * 1024;
+use crate::limits::receive::{MESSAGE_COPIES, RECEIVE_FREE_BYTES};
 
 /// Memory for a response in JSON, per byte of its message: the message itself, and the JSON while its buffer grows.
 pub(crate) const JSON_RESPONSE_COPIES: u8 = 4;
@@ -90,16 +84,14 @@ enum ReservationState {
 pub(crate) struct MessageStream {
     body: RequestBody,
     frames: MessageDecoder,
-    limits: MessageLimits,
     limiter: Arc<ClientLimiter>,
+    memory: Arc<MemoryClient>,
     reservation: ReservationState,
     /// Memory reservation of the last message, until the next one is polled.
     last_reservation: Option<MemoryReservation>,
     may_be_compressed: bool,
-    /// Started when a message with a reservation waits for more bytes, and dropped when they arrive.
-    stall_timer: Option<Pin<Box<Sleep>>>,
-    /// Timeout of the current message.
-    timer: Option<Pin<Box<Sleep>>>,
+    /// Set while the current message waits for the client.
+    transfer: Option<Transfer>,
     /// True if a message must arrive, even if none of it has been received.
     is_required: bool,
     /// Status code for a truncated message. As in grpc-go it differs between streams and unary calls.
@@ -110,8 +102,8 @@ impl MessageStream {
     /// Creates the message stream of a streaming call.
     pub(crate) fn new(
         mut body: RequestBody,
-        limits: &MessageLimits,
-        limiter: &Arc<ClientLimiter>,
+        message_bytes_max: usize,
+        info: &ConnectionInfo,
         encoding: Encoding,
     ) -> Self {
         let reserved = match &mut body {
@@ -121,14 +113,13 @@ impl MessageStream {
 
         Self {
             body,
-            frames: MessageDecoder::new(limits.message_bytes_max, encoding),
-            limits: *limits,
-            limiter: Arc::clone(limiter),
+            frames: MessageDecoder::new(message_bytes_max, encoding),
+            limiter: Arc::clone(&info.limiter),
+            memory: Arc::clone(&info.memory),
             reservation: reserved.map_or(ReservationState::NotRequested, ReservationState::Held),
             last_reservation: None,
             may_be_compressed: encoding != Encoding::Identity,
-            stall_timer: None,
-            timer: None,
+            transfer: None,
             is_required: false,
             truncated_code: Code::Internal,
         }
@@ -137,14 +128,14 @@ impl MessageStream {
     /// Creates the message stream of a unary call.
     pub(crate) fn unary(
         body: RequestBody,
-        limits: &MessageLimits,
-        limiter: &Arc<ClientLimiter>,
+        message_bytes_max: usize,
+        info: &ConnectionInfo,
         encoding: Encoding,
     ) -> Self {
         Self {
             is_required: true,
             truncated_code: Code::Unknown,
-            ..Self::new(body, limits, limiter, encoding)
+            ..Self::new(body, message_bytes_max, info, encoding)
         }
     }
 
@@ -157,7 +148,7 @@ impl MessageStream {
 
         // A message that arrived in one piece has no reservation yet.
         let reserved = self.last_reservation.take();
-        let mut reservation = reserved.unwrap_or_else(|| self.limiter.memory.reserve());
+        let mut reservation = reserved.unwrap_or_else(|| self.memory.reserve());
         let bytes = message.len() * MESSAGE_COPIES;
         // For JSON, the size was an estimate.
         reservation.shrink_to(bytes);
@@ -203,7 +194,7 @@ impl MessageStream {
                         ReservationState::Held(reservation) => Some(*reservation),
                         _ => None,
                     };
-                self.timer = None;
+                self.transfer = None;
                 self.is_required = false;
                 if self.may_be_compressed {
                     self.charge_decompressed(message.len())?;
@@ -214,8 +205,10 @@ impl MessageStream {
             ready!(self.poll_reservation(task))?;
             match self.body.poll_data(task) {
                 Poll::Pending => {
-                    self.check_stalled(task)?;
-                    return self.poll_timeout(task);
+                    if self.transfer.is_none() && (self.is_required || !self.frames.is_empty()) {
+                        self.transfer = Some(self.memory.begin_transfer());
+                    }
+                    return Poll::Pending;
                 }
                 Poll::Ready(None) if self.frames.is_between_messages() => {
                     return Poll::Ready(Ok(None));
@@ -225,7 +218,7 @@ impl MessageStream {
                 }
                 Poll::Ready(Some(Err(status))) => return Poll::Ready(Err(status)),
                 Poll::Ready(Some(Ok(chunk))) => {
-                    self.stall_timer = None;
+                    self.transfer.iter().for_each(Transfer::advance);
                     self.frames.push(chunk);
                 }
             }
@@ -236,7 +229,7 @@ impl MessageStream {
     /// client would hold megabytes outside the pool meanwhile.
     fn charge_decompressed(&mut self, message_bytes: usize) -> Result<(), Status> {
         let reserved = self.last_reservation.take();
-        let mut reservation = reserved.unwrap_or_else(|| self.limiter.memory.reserve());
+        let mut reservation = reserved.unwrap_or_else(|| self.memory.reserve());
         let missing = (message_bytes * MESSAGE_COPIES).saturating_sub(reservation.bytes());
         if !reservation.try_grow(missing) {
             return Err(Error::MemoryLimit.into());
@@ -252,58 +245,18 @@ impl MessageStream {
             && let Some(message_bytes) = self.frames.incomplete_bytes()
             && message_bytes > RECEIVE_FREE_BYTES
         {
-            let reserving = Arc::clone(&self.limiter).reserve_message(message_bytes);
+            // The client cannot send while the message waits for memory.
+            self.transfer = None;
+            let memory = Arc::clone(&self.memory);
+            let reserving = Arc::clone(&self.limiter).reserve_message(memory, message_bytes);
             self.reservation = ReservationState::Waiting(Box::pin(reserving));
         }
 
         if let ReservationState::Waiting(reserving) = &mut self.reservation {
             let reserved = ready!(reserving.as_mut().poll(task))?;
             self.reservation = ReservationState::Held(Box::new(reserved));
-            // Restart the timeout: the client could not send while the reservation was pending.
-            self.timer = None;
         }
 
         Poll::Ready(Ok(()))
-    }
-
-    /// Fails if the client has stopped sending while other requests wait for the memory of its message.
-    fn check_stalled(&mut self, task: &mut Context<'_>) -> Result<(), Status> {
-        let ReservationState::Held(reservation) = &self.reservation else {
-            return Ok(());
-        };
-
-        let start = || Box::pin(sleep(RECEIVE_STALL_TIMEOUT));
-        let timer = self.stall_timer.get_or_insert_with(start);
-        while timer.as_mut().poll(task).is_ready() {
-            if reservation.must_give_way(true) {
-                return Err(Error::MemoryLimit.into());
-            }
-            *timer = start();
-        }
-        Ok(())
-    }
-
-    /// Ready with an error if a message has not arrived in time.
-    fn poll_timeout(&mut self, task: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Status>> {
-        if !self.is_required && self.frames.is_empty() {
-            return Poll::Pending;
-        }
-
-        let message_bytes = self.frames.incomplete_bytes();
-        let timer = self.timer.get_or_insert_with(|| {
-            let bytes = message_bytes.unwrap_or_default() as u64;
-            let transfer_time = Duration::from_secs(bytes / BYTES_PER_SECOND_MIN);
-            Box::pin(sleep(self.limits.body_timeout + transfer_time))
-        });
-        ready!(timer.as_mut().poll(task));
-
-        let received = self.frames.len().saturating_sub(PREFIX_BYTES);
-        let expected = message_bytes.map_or(String::new(), |bytes| format!(" of {bytes}"));
-        Poll::Ready(Err(Status::new(
-            Code::DeadlineExceeded,
-            format!(
-                "kvorum: timed out receiving the request message: {received}{expected} bytes received"
-            ),
-        )))
     }
 }

@@ -13,7 +13,7 @@ use crate::connection::info::ConnectionInfo;
 use crate::error::Status;
 use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, encode_message};
 use crate::grpc::message_stream::MessageStream;
-use crate::grpc::response_writer::{EncodedResponse, LargeCall};
+use crate::grpc::response_writer::EncodedResponse;
 use crate::grpc::stream_traffic::StreamTraffic;
 use crate::limits::backlog::SharedBacklog;
 use crate::message_codec::decode_streamed;
@@ -62,10 +62,9 @@ impl ResponseStream {
     }
 
     /// Sends one message as fast as the client reads it, releasing its memory reservation incrementally.
-    pub(crate) async fn send_response(&mut self, response: EncodedResponse, call: LargeCall) {
+    pub(crate) async fn send_response(&mut self, response: EncodedResponse) {
         self.count_sent(1, response.message_bytes());
-        let mut message = response.into_large(&self.info, call);
-        while let Some(chunk) = message.next().await {
+        for chunk in response.into_large(&self.info, self.open.clone()) {
             self.wait_for_capacity().await;
             self.next.replace(Some(chunk));
         }
@@ -102,10 +101,7 @@ impl ResponseStream {
 
     /// Sends one message. Fails if it is large, and its client may not have it.
     pub(crate) async fn send_message(&mut self, message: impl Message) -> Result<(), Status> {
-        let (bytes, buffers) = (
-            message.encoded_len(),
-            self.info.limiter.memory.stream_buffers(),
-        );
+        let (bytes, buffers) = (message.encoded_len(), self.info.memory.stream_buffers());
         if bytes > SMALL_MESSAGE_BYTES && bytes > buffers.room_bytes(Need::Next) {
             return Err(Error::MemoryLimit.into());
         }

@@ -1,31 +1,21 @@
 //! Responses of any size: encoding, memory reservations, and sending to clients that may be slow.
 
-use std::any::Any;
-use std::cell::{Cell, RefCell};
-use std::rc::{Rc, Weak};
-use std::sync::Arc;
-use std::time::Duration;
+use std::cell::RefCell;
+use std::rc::Rc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kvorum_core::Error;
-use kvorum_member::{EncodedRange, MemoryReservation, REPLY_FREE_BYTES};
+use kvorum_member::{EncodedRange, MemoryReservation, REPLY_FREE_BYTES, Transfer};
 use kvorum_proto::etcdserverpb::ResponseHeader;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 
-use crate::connection::calls::{OpenCall, Watchdog};
+use crate::connection::calls::OpenCall;
 use crate::connection::info::ConnectionInfo;
 use crate::error::Status;
 use crate::grpc::chunks::Chunks;
 use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, put_prefix};
 use crate::grpc::range_response::RangeResponseParts;
-use crate::limits::unread_responses::{UnreadCharge, UnreadResponses};
-
-/// Time without read progress after which a response is abandoned. Large responses are abandoned only if other calls
-/// are waiting for their memory.
-pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Stall timeout on a connection that recently had a response abandoned.
-const REPEATED_STALL_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Encoded response with its prefix, in one or more chunks, and its memory reservation.
 pub(crate) struct EncodedResponse {
@@ -86,22 +76,15 @@ impl EncodedResponse {
         }
     }
 
-    /// Prepares a large response for sending. The current call's stream is reset if its client stops reading while
-    /// other calls are waiting for the memory.
-    pub(crate) fn into_large(self, info: &Rc<ConnectionInfo>, call: LargeCall) -> LargeMessage {
-        let memory = Rc::new(SendMemory {
-            reservation: RefCell::new(self.reservation),
-            sent_chunks: Cell::new(0),
-        });
-        let connection = Arc::clone(&info.unread_responses);
-        let stalled = wait_stalled(Rc::downgrade(&memory), connection);
-        info.calls.reset_after(Watchdog::Message, stalled);
-
+    /// Prepares a large response for sending. Its call stays `open` until the last chunk has been sent.
+    pub(crate) fn into_large(self, info: &ConnectionInfo, open: Option<OpenCall>) -> LargeMessage {
         LargeMessage {
             chunks: Chunks::new(self.first, self.rest),
-            memory,
-            info: Rc::clone(info),
-            call,
+            holdings: Rc::new(Holdings {
+                reservation: RefCell::new(self.reservation),
+                transfer: info.memory.begin_transfer(),
+                _open: open,
+            }),
         }
     }
 
@@ -122,126 +105,49 @@ impl EncodedResponse {
     }
 }
 
-/// Guard that a large message holds until its last chunk has been sent.
-pub(crate) enum LargeCall {
-    Unary(OpenCall),
-    Stream(Rc<dyn Any>),
-}
-
 /// Large message that is being sent. Its memory reservation shrinks as the client reads.
 pub(crate) struct LargeMessage {
     chunks: Chunks,
-    memory: Rc<SendMemory>,
-    info: Rc<ConnectionInfo>,
-    call: LargeCall,
+    holdings: Rc<Holdings>,
 }
 
-struct SendMemory {
+/// What a large message holds until its last chunk has been sent.
+struct Holdings {
     reservation: RefCell<Option<MemoryReservation>>,
-    sent_chunks: Cell<u64>,
+    transfer: Transfer,
+    _open: Option<OpenCall>,
 }
 
-impl LargeMessage {
-    /// Returns the next chunk, or `None` after the last one.
-    ///
-    /// Each chunk of a unary response counts as unread until it has been sent, and waits while the client is over its
-    /// limit. Chunks of streams do not, because a client may pause one stream while it reads another.
-    pub(crate) async fn next(&mut self) -> Option<FrameBuf> {
-        let bytes = self.chunks.next_bytes();
-        if bytes == 0 {
+/// Releases the memory of a chunk once the connection has dropped it.
+struct ChunkGuard {
+    holdings: Rc<Holdings>,
+    freed_bytes: usize,
+}
+
+impl Drop for ChunkGuard {
+    fn drop(&mut self) {
+        self.holdings.transfer.advance();
+        if let Some(reservation) = &mut *self.holdings.reservation.borrow_mut() {
+            reservation.shrink(self.freed_bytes);
+        }
+    }
+}
+
+impl Iterator for LargeMessage {
+    type Item = FrameBuf;
+
+    fn next(&mut self) -> Option<FrameBuf> {
+        let (message, freed_bytes) = self.chunks.take();
+        if message.is_empty() {
             return None;
         }
 
-        let _held: Rc<dyn Any> = match &self.call {
-            LargeCall::Unary(open) => {
-                let charge = self.wait_charge(bytes);
-                Rc::new((charge.await, open.clone()))
-            }
-            LargeCall::Stream(held) => Rc::clone(held),
-        };
-
-        let (message, freed_bytes) = self.chunks.take();
-        let sent_chunks = &self.memory.sent_chunks;
-        sent_chunks.set(sent_chunks.get() + 1);
-
-        if let Some(reservation) = &mut *self.memory.reservation.borrow_mut() {
-            reservation.shrink(freed_bytes);
-        }
-
+        let _held = Rc::new(ChunkGuard {
+            holdings: Rc::clone(&self.holdings),
+            freed_bytes,
+        });
         Some(FrameBuf::Holding { message, _held })
     }
-
-    async fn wait_charge(&self, bytes: usize) -> UnreadCharge {
-        let client = self.info.limiter.unread_responses();
-        loop {
-            let charge = client.wait_charge(&self.info.unread_responses, bytes, STALL_TIMEOUT);
-            // A client may pause. If other calls are waiting for the memory, the watchdog ends the call.
-            if let Some(charge) = charge.await {
-                return charge;
-            }
-        }
-    }
-}
-
-/// Resolves when the client has stopped reading while other calls are waiting for the memory. After one response on a
-/// connection has been abandoned, a shorter timeout applies to the following ones.
-async fn wait_stalled(memory: Weak<SendMemory>, connection: Arc<UnreadResponses>) {
-    let mut sent_before = 0;
-    loop {
-        let limit = if connection.is_stuck() {
-            REPEATED_STALL_TIMEOUT
-        } else {
-            STALL_TIMEOUT
-        };
-        tokio::time::sleep(limit).await;
-        let Some(memory) = memory.upgrade() else {
-            return std::future::pending().await;
-        };
-
-        let sent = memory.sent_chunks.get();
-        let reservation = memory.reservation.borrow();
-        let must_give_way = |held: &MemoryReservation| held.must_give_way(sent == sent_before);
-        if reservation.as_ref().is_some_and(must_give_way) {
-            tracing::debug!("client is not reading; abandoning large response");
-            connection.record_abandoned();
-            return;
-        }
-
-        sent_before = sent;
-    }
-}
-
-/// Counts a small response as unread, and its call as open, until it has been sent. Returns both unchanged if the
-/// client is over its limit.
-pub(crate) fn charge(
-    info: &ConnectionInfo,
-    message: Bytes,
-    open: OpenCall,
-) -> Result<FrameBuf, (Bytes, OpenCall)> {
-    let client = info.limiter.unread_responses();
-    match client.charge(&info.unread_responses, message.len()) {
-        Some(charge) => Ok(FrameBuf::Charged {
-            message,
-            _charge: charge,
-            _open: open,
-        }),
-        None => Err((message, open)),
-    }
-}
-
-/// Waits until the client has read earlier responses. Returns `None` if it reads nothing for too long.
-pub(crate) async fn wait_charge(
-    info: Rc<ConnectionInfo>,
-    message: Bytes,
-    open: OpenCall,
-) -> Option<FrameBuf> {
-    let client = info.limiter.unread_responses();
-    let charge = client.wait_charge(&info.unread_responses, message.len(), STALL_TIMEOUT);
-    Some(FrameBuf::Charged {
-        _charge: charge.await?,
-        message,
-        _open: open,
-    })
 }
 
 /// Creates a `RangeResponse` from key-value pairs that are already encoded.

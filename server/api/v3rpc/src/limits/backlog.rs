@@ -27,6 +27,11 @@ impl SharedBacklog {
         })))
     }
 
+    /// Returns the size of all items, in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.borrow().backlog.bytes()
+    }
+
     /// Returns `true` if another small item fits.
     pub(crate) fn has_room(&self, need: Need) -> bool {
         self.0.borrow().backlog.has_room(need)
@@ -67,14 +72,6 @@ impl SharedBacklog {
 pub(crate) struct BacklogItem {
     backlog: SharedBacklog,
     bytes: usize,
-}
-
-impl BacklogItem {
-    /// Adds memory that exists already.
-    pub(crate) fn grow(&mut self, bytes: usize) {
-        self.backlog.0.borrow_mut().backlog.add(bytes);
-        self.bytes += bytes;
-    }
 }
 
 impl Drop for BacklogItem {

@@ -1,9 +1,8 @@
 //! Concurrency and memory limits per client, so that one busy client can starve neither other clients nor the member.
 //!
 //! A client is a certificate user, or else an address. Each client may run a fixed number of concurrent calls. Further
-//! calls wait in a queue that is bounded in count and size. When the queue is half full, reads from the client's
-//! connections are throttled (`paced_reads`), so calls are rejected only if the member makes no progress. Other clients
-//! are unaffected. Streams and blocking calls hold a permit only while they are active, and their number is bounded.
+//! calls wait, as far as the client has memory for them (`small_calls`). Other clients are unaffected. Streams and
+//! blocking calls hold a permit only while they are active, and their number is bounded.
 
 use std::collections::HashMap;
 use std::mem;
@@ -24,10 +23,7 @@ use crate::limits::limit_error::{ClientLimitError, SNAPSHOTS_MAX};
 use crate::limits::receive::{
     MESSAGE_COPIES, WAITING_BYTES_MAX, all_waiting_bytes_max, stream_window_bytes,
 };
-use crate::limits::unread_responses::UnreadResponses;
 
-/// Queued calls per concurrent call. With the default limit, the queue holds all streams of one connection.
-pub(crate) const QUEUED_PER_CALL: usize = 64;
 /// Queued probes and scrapes per concurrent one.
 const QUEUED_PER_PROBE: usize = 8;
 /// Maximum number of concurrent probes from one address.
@@ -56,28 +52,19 @@ impl ClientKey {
 pub(crate) struct ClientLimits {
     /// Concurrent calls.
     pub(crate) calls: usize,
-    /// Queued calls.
-    pub(crate) queued_calls: usize,
     /// Open streams and blocking calls.
     pub(crate) open_streams: usize,
     /// Open calls through the JSON gateway.
     pub(crate) through_gateway: usize,
-    /// Total size of queued messages that are too small to be charged to the memory pool.
-    pub(crate) queued_bytes: usize,
-    /// Total size of small responses that the client has not read.
-    pub(crate) unread_bytes: usize,
 }
 
 impl ClientLimits {
-    /// Limits only the number of concurrent calls, and so the length of the queue.
+    /// Limits only the number of concurrent calls.
     pub(crate) const fn calls_only(calls: usize) -> Self {
         Self {
             calls,
-            queued_calls: calls.saturating_mul(QUEUED_PER_PROBE),
             open_streams: usize::MAX,
             through_gateway: usize::MAX,
-            queued_bytes: usize::MAX,
-            unread_bytes: usize::MAX,
         }
     }
 }
@@ -87,8 +74,7 @@ impl ClientLimits {
 pub(crate) struct ClientLimiter {
     limits: ClientLimits,
     calls: Semaphore,
-    queued_calls: Semaphore,
-    queued_bytes: Semaphore,
+    queued_probes: Semaphore,
     /// What the client can send of its messages that wait for memory.
     waiting_bytes: Semaphore,
     /// The same, for all clients together.
@@ -97,7 +83,6 @@ pub(crate) struct ClientLimiter {
     open_streams: AtomicUsize,
     /// Account in the memory pool.
     pub(crate) memory: Arc<MemoryClient>,
-    unread: Arc<UnreadResponses>,
     snapshots: Semaphore,
     through_gateway: Arc<Semaphore>,
 }
@@ -112,14 +97,12 @@ impl ClientLimiter {
         Self {
             limits,
             calls: semaphore(limits.calls),
-            queued_calls: semaphore(limits.queued_calls),
-            queued_bytes: semaphore(limits.queued_bytes),
+            queued_probes: semaphore(limits.calls.saturating_mul(QUEUED_PER_PROBE)),
             open_streams: AtomicUsize::new(0),
             waiting_bytes: semaphore(WAITING_BYTES_MAX),
             all_waiting_bytes,
             window_bytes: stream_window_bytes(pool.capacity_bytes()),
             memory: pool.client(),
-            unread: UnreadResponses::new(limits.unread_bytes),
             snapshots: semaphore(SNAPSHOTS_MAX),
             through_gateway: Arc::new(semaphore(limits.through_gateway)),
         }
@@ -128,9 +111,9 @@ impl ClientLimiter {
     /// Reserves the memory for a partly received message. Fails if too many of them are waiting already.
     pub(crate) async fn reserve_message(
         self: Arc<Self>,
+        memory: Arc<MemoryClient>,
         message_bytes: usize,
     ) -> Result<MemoryReservation, Error> {
-        let memory = Arc::clone(&self.memory);
         let mut reserving = pin!(memory.reserve_exact(message_bytes * MESSAGE_COPIES));
         if let Some(result) = reserving.as_mut().now_or_never() {
             return result;
@@ -149,15 +132,6 @@ impl ClientLimiter {
         reserving.await
     }
 
-    /// Returns `true` if the queue is more than half full.
-    pub(crate) fn is_congested(&self) -> bool {
-        let is_half_full = |free: &Semaphore, max: usize| {
-            free.available_permits() < max.min(Semaphore::MAX_PERMITS) / 2
-        };
-        is_half_full(&self.queued_calls, self.limits.queued_calls)
-            || is_half_full(&self.queued_bytes, self.limits.queued_bytes)
-    }
-
     /// Counts a stream or a blocking call until the guard is dropped.
     pub(crate) fn open_stream(&self) -> Result<OpenStreamGuard<&Self>, ClientLimitError> {
         let before = self.open_streams.fetch_add(1, Ordering::Relaxed);
@@ -169,46 +143,24 @@ impl ClientLimiter {
         }
     }
 
-    /// Returns a permit for one call. Waits in order of arrival if all are in use, and fails if too many calls wait.
-    pub(crate) async fn acquire_call(
-        &self,
-        message_bytes: usize,
-    ) -> Result<SemaphorePermit<'_>, ClientLimitError> {
-        match self.calls.try_acquire() {
-            Ok(permit) => Ok(permit),
-            // Boxed, as calls rarely wait.
-            Err(_) => Box::pin(self.acquire_queued(message_bytes)).await,
-        }
+    /// Returns a permit for one call, unless all are in use.
+    pub(crate) fn try_acquire_call(&self) -> Option<SemaphorePermit<'_>> {
+        self.calls.try_acquire().ok()
     }
 
-    /// Returns a permit for a call without a message, for a task that may outlive the call.
-    pub(crate) async fn acquire_detached(
-        self: &Arc<Self>,
-    ) -> Result<DetachedPermit, ClientLimitError> {
-        Ok(self.detach(self.acquire_call(0).await?))
-    }
-
-    /// Converts a permit for a task that may outlive its call.
-    pub(crate) fn detach(self: &Arc<Self>, permit: SemaphorePermit<'_>) -> DetachedPermit {
-        permit.forget();
+    /// Returns a permit for a task that may outlive its call.
+    pub(crate) async fn acquire_detached(self: &Arc<Self>) -> DetachedPermit {
+        self.acquire_step().await.forget();
         DetachedPermit(Arc::clone(self))
     }
 
-    async fn acquire_queued(
-        &self,
-        message_bytes: usize,
-    ) -> Result<SemaphorePermit<'_>, ClientLimitError> {
-        let limits = &self.limits;
-        let queued = self.queued_calls.try_acquire();
-        let _queued = queued.map_err(|_| ClientLimitError::QueuedCalls(limits.queued_calls))?;
-        let bytes = u32::try_from(message_bytes).unwrap_or(u32::MAX);
-        let bytes = self.queued_bytes.try_acquire_many(bytes);
-        let _bytes = bytes.map_err(|_| ClientLimitError::QueuedBytes(limits.queued_bytes))?;
-        Ok(self.acquire_step().await)
+    /// Returns a permit for a probe or a scrape, which need no credentials. Returns `None` if too many of them wait.
+    pub(crate) async fn acquire_probe(self: &Arc<Self>) -> Option<DetachedPermit> {
+        let _queued = self.queued_probes.try_acquire().ok()?;
+        Some(self.acquire_detached().await)
     }
 
-    /// Returns a permit for one step of a stream or blocking call. The number of those is bounded and they hold no
-    /// large message here, so the queue needs no limit.
+    /// Returns a permit for one call, or for one step of a stream or blocking call. Waits in order of arrival.
     pub(crate) async fn acquire_step(&self) -> SemaphorePermit<'_> {
         match self.calls.acquire().await {
             Ok(permit) => permit,
@@ -227,11 +179,6 @@ impl ClientLimiter {
     /// Permits for calls through the JSON gateway.
     pub(crate) const fn through_gateway(&self) -> &Arc<Semaphore> {
         &self.through_gateway
-    }
-
-    /// Counter of small unread responses.
-    pub(crate) const fn unread_responses(&self) -> &Arc<UnreadResponses> {
-        &self.unread
     }
 }
 
@@ -347,7 +294,6 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::error::{Code, Status};
 
     const KIB: usize = 1024;
 
@@ -369,56 +315,34 @@ mod tests {
         let limiters = new_limiters(ClientLimits::calls_only(2));
         let flooder = limiters.get(client("10.0.0.1"));
         let same = limiters.get(client("::ffff:10.0.0.1"));
-        let first = flooder.acquire_call(0).await;
-        let _second = same.acquire_call(0).await;
-        let mut third = std::pin::pin!(flooder.acquire_call(0));
+        let first = flooder.acquire_step().await;
+        let _second = same.acquire_step().await;
+        let mut third = std::pin::pin!(flooder.acquire_step());
         assert!(
             third.as_mut().now_or_never().is_none(),
             "both permits are in use"
         );
 
         let other = limiters.get(client("10.0.0.2"));
-        let entered = other.acquire_call(0).now_or_never();
+        let entered = other.acquire_step().now_or_never();
         assert!(entered.is_some(), "other clients are unaffected");
 
         drop(first);
-        assert!(third.await.is_ok(), "permit was released");
+        assert!(third.now_or_never().is_some(), "permit was released");
     }
 
     #[tokio::test]
-    async fn queue_is_bounded() {
-        let limits = ClientLimits {
-            queued_bytes: 100 * KIB,
-            ..ClientLimits::calls_only(1)
-        };
-        let limiters = new_limiters(limits);
-        let limiter = limiters.get(client("10.0.0.1"));
-        let running = limiter.acquire_call(64 * KIB).await.expect("free");
-        let mut waiting = Box::pin(limiter.acquire_call(60 * KIB));
-        assert!(waiting.as_mut().now_or_never().is_none());
+    async fn queue_of_probes_is_bounded() {
+        let limiter = new_limiters(ClientLimits::calls_only(1)).get(client("10.0.0.1"));
+        let running = limiter.acquire_probe().await.expect("free");
 
-        let too_large = limiter.acquire_call(60 * KIB).now_or_never();
-        assert_eq!(
-            too_large.expect("ready").expect_err("rejected"),
-            ClientLimitError::QueuedBytes(100 * KIB)
-        );
-
-        let mut queue: Vec<_> = (1..8).map(|_| Box::pin(limiter.acquire_call(0))).collect();
+        let probe = |_| Box::pin(limiter.acquire_probe());
+        let mut queue = Vec::from_iter((0..QUEUED_PER_PROBE).map(probe));
         assert!(queue.iter_mut().all(|call| call.now_or_never().is_none()));
-
-        let one_more = limiter.acquire_call(0).now_or_never();
-        let error = one_more.expect("ready").expect_err("rejected");
-        assert_eq!(error, ClientLimitError::QueuedCalls(8));
-
-        let status = Status::from(error);
-        assert_eq!(status.code, Code::ResourceExhausted);
-        assert!(status.message.contains("--max-client-requests"));
+        assert!(limiter.acquire_probe().await.is_none());
 
         drop(running);
-        let permit = waiting.await.expect("permit was released");
-
-        drop((permit, queue));
-        assert!(limiter.acquire_call(0).now_or_never().is_some());
+        assert!(queue.remove(0).await.is_some());
     }
 
     #[tokio::test]
@@ -429,10 +353,14 @@ mod tests {
         let limiters = ClientLimiters::new(ClientLimits::calls_only(1), &pool);
         let _held = pool.client().reserve_exact(24 * MIB).await.expect("fits");
 
+        let reserve = |limiter: &Arc<ClientLimiter>, bytes| {
+            Arc::clone(limiter).reserve_message(Arc::clone(&limiter.memory), bytes)
+        };
+
         // Returns the messages of a new client that are waiting. Each has 64 KiB in its window.
         let flood = |address: &str| {
             let limiter = limiters.get(client(address));
-            let send = |_| Box::pin(Arc::clone(&limiter).reserve_message(3 * MIB));
+            let send = |_| Box::pin(reserve(&limiter, 3 * MIB));
             let mut messages: Vec<_> = (0..300).map(send).collect();
             messages.retain_mut(|message| message.now_or_never().is_none());
             messages
@@ -440,7 +368,7 @@ mod tests {
         let floods = ["10.0.0.1", "10.0.0.2", "10.0.0.3"].map(flood);
         assert_eq!(floods.each_ref().map(Vec::len), [224, 34, 1]);
 
-        let small = limiters.get(client("10.0.0.4")).reserve_message(8192);
+        let small = reserve(&limiters.get(client("10.0.0.4")), 8192);
         small.await.expect("it need not wait");
     }
 

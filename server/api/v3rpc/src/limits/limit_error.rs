@@ -9,14 +9,8 @@ pub(crate) const SNAPSHOTS_MAX: usize = 3;
 /// Limit that a client has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ClientLimitError {
-    /// Maximum number of queued calls.
-    QueuedCalls(usize),
     /// Maximum number of open streams and blocking calls.
     OpenStreams(usize),
-    /// Maximum total size of queued messages, in bytes.
-    QueuedBytes(usize),
-    /// Maximum total size of unread responses, in bytes.
-    UnreadBytes(usize),
     /// The memory pool cannot hold another stream.
     Memory,
     /// The client may have no more memory for calls.
@@ -28,29 +22,18 @@ pub(crate) enum ClientLimitError {
 impl From<ClientLimitError> for Status {
     fn from(error: ClientLimitError) -> Self {
         let text = match error {
-            ClientLimitError::QueuedCalls(calls) => format!(
-                "kvorum: too many queued requests from this client ({calls}): reduce concurrency, or raise \
-                 --max-client-requests"
-            ),
             ClientLimitError::OpenStreams(open) => format!(
                 "kvorum: too many open streams, locks and campaigns for this client ({open}): close some, or raise \
                  --max-client-streams"
             ),
-            ClientLimitError::QueuedBytes(bytes) => format!(
-                "kvorum: queued requests from this client exceed {bytes} bytes: send fewer or smaller concurrent \
-                 requests, or raise --memory-limit"
-            ),
-            ClientLimitError::UnreadBytes(bytes) => format!(
-                "kvorum: unread responses to this client exceed {bytes} bytes: read them before sending more requests"
-            ),
             ClientLimitError::Memory => {
-                let text = "kvorum: too many streams, locks and campaigns for the member's memory-limit: close some";
+                let text = "kvorum: too many streams, locks and campaigns for the member's memory-limit: close some, or raise it";
                 // Another member may have the memory, and clients retry this code there.
                 return Self::new(Code::Unavailable, text);
             }
             ClientLimitError::CallMemory => {
-                "kvorum: too many requests in flight for the member's memory-limit: reduce concurrency, and read the \
-                 responses"
+                "kvorum: too many requests in flight for the member's memory-limit: reduce concurrency, read the \
+                 responses, or raise it"
                     .to_owned()
             }
             ClientLimitError::Snapshots => format!(

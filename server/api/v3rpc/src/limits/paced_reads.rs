@@ -1,12 +1,11 @@
-//! Backpressure: reads from a client whose queue is filling up are throttled, so that further requests wait in the
-//! client's own buffers.
+//! Backpressure: reads from a client whose calls are near its share of the memory are throttled, so that further requests
+//! wait in the client's own buffers.
 //!
 //! Reading never stops, as running calls may need the client's window updates to finish.
 
 use std::{
     io,
     pin::Pin,
-    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -16,25 +15,22 @@ use tokio::{
     time::{Sleep, sleep},
 };
 
-use crate::limits::client::ClientLimiter;
 use crate::limits::small_calls::SmallCalls;
 
-/// Pause after each read while the client's queue is more than half full, or its calls are near its share of the memory.
+/// Pause after each read while the client's calls are near its share of the memory.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Connection whose reads are throttled while its client's queue is congested.
+/// Connection whose reads are throttled while its client has many calls.
 pub(crate) struct PacedReads<S> {
     socket: S,
-    limiter: Arc<ClientLimiter>,
     calls: SmallCalls,
     pause: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> PacedReads<S> {
-    pub(crate) const fn new(socket: S, limiter: Arc<ClientLimiter>, calls: SmallCalls) -> Self {
+    pub(crate) const fn new(socket: S, calls: SmallCalls) -> Self {
         Self {
             socket,
-            limiter,
             calls,
             pause: None,
         }
@@ -73,7 +69,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for PacedReads<S> {
         let socket = Pin::new(&mut self.socket);
         ready!(read_at_most(bytes_max, buffer, |part| socket.poll_read(cx, part)))?;
 
-        if self.limiter.is_congested() || self.calls.is_congested() {
+        if self.calls.is_congested() {
             self.pause = Some(Box::pin(sleep(PAUSE)));
         }
 

@@ -1,14 +1,10 @@
 //! Limits for receiving a message.
 
-use std::time::Duration;
-
 /// Size up to which a partly received message needs no reservation.
 pub(crate) const RECEIVE_FREE_BYTES: usize = 4 * 1024;
 /// Memory for a request in progress, per byte of its message: the message, its log entry, the frame for the disk, and
 /// the copy for the peers.
 pub(crate) const MESSAGE_COPIES: usize = 4;
-/// Time without progress after which a partly received message is abandoned, if other requests wait for its memory.
-pub(crate) const RECEIVE_STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Range of the receive window of a stream. A client can send this much of a message that still waits for memory.
 const STREAM_WINDOW_BYTES_MIN: u32 = 64 * 1024;
 const STREAM_WINDOW_BYTES_MAX: u32 = 1024 * 1024;
@@ -26,11 +22,4 @@ pub(crate) fn all_waiting_bytes_max(pool_bytes: usize) -> usize {
 pub(crate) fn stream_window_bytes(pool_bytes: usize) -> u32 {
     let bytes = u32::try_from(pool_bytes / 2048).unwrap_or(u32::MAX);
     bytes.clamp(STREAM_WINDOW_BYTES_MIN, STREAM_WINDOW_BYTES_MAX)
-}
-
-/// Receive limits, the same for all calls.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct MessageLimits {
-    pub(crate) message_bytes_max: usize,
-    pub(crate) body_timeout: Duration,
 }

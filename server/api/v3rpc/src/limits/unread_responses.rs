@@ -1,292 +1,154 @@
-//! Limit for responses that the client does not read. HTTP/2 flow control does not bound them: a client can advertise
-//! large windows and still not read. Each response therefore counts until its last byte has been sent.
+//! Memory of the small responses that a connection has not sent yet. HTTP/2 flow control does not bound them: a client can
+//! advertise large windows and still not read. A large response keeps its reservation instead.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::Duration,
-};
+use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::Bytes;
+use kvorum_core::buffers::{Backlog, Need};
+use kvorum_member::{MemoryClient, Transfer};
 use parking_lot::Mutex;
-use tokio::{
-    pin,
-    sync::Notify,
-    time::{Instant, sleep_until},
-};
+use tokio::time::sleep;
+
+use crate::limits::small_calls::ESSENTIAL_BYTES;
 
 /// Approximate memory that h2 needs for a response besides its message.
 const RESPONSE_OVERHEAD_BYTES: usize = 512;
+/// What a connection is charged for anyway, in bytes.
+const FREE_BYTES: usize = 4 * 1024;
+/// Interval at which the first call in line looks for room. Other threads free the budget without a notification.
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Unread bytes that each connection may have regardless of the client's limit, so that a process that does not read
-/// cannot block others with the same user or address.
-const CONNECTION_BYTES: usize = 256 * 1024;
-
-/// Time for which a connection counts as stuck after a response was abandoned.
-const STUCK_DURATION: Duration = Duration::from_secs(30);
-
-/// Unread bytes of a connection or a client.
+/// Unread responses of one connection.
 #[derive(Debug)]
 pub(crate) struct UnreadResponses {
-    bytes_max: usize,
-    bytes: AtomicUsize,
-    /// Number of responses sent so far.
-    sent_count: AtomicUsize,
-    /// Time at which a response was last abandoned.
-    abandoned_at: Mutex<Option<Instant>>,
-    sent: Notify,
+    memory: Arc<MemoryClient>,
+    backlog: Mutex<Backlog>,
+    /// Locked by the first of the calls that wait for room.
+    line: tokio::sync::Mutex<()>,
 }
 
-/// Counts a response as unread until dropped.
+/// Charges a response until dropped.
 #[derive(Debug)]
 pub(crate) struct UnreadCharge {
     unread: Arc<UnreadResponses>,
-    connection: Option<Arc<UnreadResponses>>,
     bytes: usize,
+    _transfer: Option<Transfer>,
 }
 
 impl UnreadResponses {
-    /// Creates the counter of a client.
-    pub(crate) fn new(bytes_max: usize) -> Arc<Self> {
+    pub(crate) fn new(memory: &Arc<MemoryClient>) -> Arc<Self> {
         Arc::new(Self {
-            bytes_max,
-            bytes: AtomicUsize::new(0),
-            sent_count: AtomicUsize::new(0),
-            abandoned_at: Mutex::new(None),
-            sent: Notify::new(),
+            memory: Arc::clone(memory),
+            backlog: Mutex::new(Backlog::new(memory.response_buffers(), FREE_BYTES)),
+            line: tokio::sync::Mutex::new(()),
         })
     }
 
-    /// Creates the counter of a connection.
-    pub(crate) fn for_connection() -> Arc<Self> {
-        Self::new(CONNECTION_BYTES)
+    /// Returns `true` if the connection has more than it is charged for anyway.
+    pub(crate) fn is_charged(&self) -> bool {
+        self.backlog.lock().bytes() > FREE_BYTES
     }
 
-    /// Returns the limit in bytes.
-    pub(crate) const fn bytes_max(&self) -> usize {
-        self.bytes_max
+    /// Returns `true` if a response of this size need not wait.
+    pub(crate) fn fits(&self, bytes: usize) -> bool {
+        let own_bytes = self.backlog.lock().bytes();
+        own_bytes + bytes <= FREE_BYTES
+            || self.line.try_lock().is_ok() && self.has_room(own_bytes, bytes)
     }
 
-    /// Returns `true` if the limit is reached.
-    pub(crate) fn is_full(&self) -> bool {
-        self.bytes.load(Ordering::Relaxed) >= self.bytes_max
+    /// A connection holds only as much as it leaves of its client's share, so a process that does not read blocks no other
+    /// with the same user or address.
+    fn has_room(&self, own_bytes: usize, bytes: usize) -> bool {
+        let account = self.memory.response_buffers();
+        own_bytes + bytes <= FREE_BYTES
+            || account.held_bytes() + bytes <= ESSENTIAL_BYTES
+            || own_bytes + bytes <= account.room_bytes(Need::Next)
     }
 
-    /// Counts a response for the connection or the client. Returns `None` if both are at their limit.
-    pub(crate) fn charge(
-        self: &Arc<Self>,
-        connection: &Arc<Self>,
-        message_bytes: usize,
-    ) -> Option<UnreadCharge> {
-        let bytes = message_bytes.saturating_add(RESPONSE_OVERHEAD_BYTES);
-        if connection.try_add(bytes) {
-            return Some(UnreadCharge {
-                unread: Arc::clone(connection),
-                connection: None,
-                bytes,
-            });
+    /// Waits for room for a response, in order of arrival, and holds it. The wait ends when the client reads, or when the
+    /// connections that hold the memory have read or given way.
+    pub(crate) async fn wait_for(self: &Arc<Self>, bytes: usize) -> UnreadCharge {
+        let _first = self.line.lock().await;
+        loop {
+            let own_bytes = self.backlog.lock().bytes();
+            if self.has_room(own_bytes, bytes) {
+                return self.hold(bytes, None);
+            }
+
+            // A connection with responses of its own to send waits only for itself.
+            if own_bytes <= FREE_BYTES {
+                self.memory.record_buffer_wait();
+            }
+            sleep(RETRY_INTERVAL).await;
         }
-
-        self.try_add(bytes).then(|| UnreadCharge {
-            unread: Arc::clone(self),
-            connection: Some(Arc::clone(connection)),
-            bytes,
-        })
     }
 
-    /// Adds `bytes` if they fit or nothing else is counted.
-    fn try_add(&self, bytes: usize) -> bool {
-        let before = self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        let fits = before == 0 || before.saturating_add(bytes) <= self.bytes_max;
-        if !fits {
-            // The response does not fit, so no waiting call is notified.
-            self.bytes.fetch_sub(bytes, Ordering::Relaxed);
-        }
-        fits
+    /// Charges a response that exists already, even beyond the client's share.
+    pub(crate) fn charge(self: &Arc<Self>, message_bytes: usize) -> UnreadCharge {
+        let transfer = self.memory.begin_transfer();
+        self.hold(message_bytes + RESPONSE_OVERHEAD_BYTES, Some(transfer))
     }
 
-    /// Counts a response that cannot wait, even beyond the limit.
-    pub(crate) fn charge_unchecked(self: &Arc<Self>, message_bytes: usize) -> UnreadCharge {
-        let bytes = message_bytes.saturating_add(RESPONSE_OVERHEAD_BYTES);
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+    fn hold(self: &Arc<Self>, bytes: usize, transfer: Option<Transfer>) -> UnreadCharge {
+        self.backlog.lock().add(bytes);
         UnreadCharge {
             unread: Arc::clone(self),
-            connection: None,
             bytes,
+            _transfer: transfer,
         }
-    }
-
-    /// Waits until the response fits. Returns `None` if the connection has sent nothing for the given time.
-    pub(crate) async fn wait_charge(
-        self: &Arc<Self>,
-        connection: &Arc<Self>,
-        message_bytes: usize,
-        timeout: Duration,
-    ) -> Option<UnreadCharge> {
-        let mut sent_count = connection.sent_count.load(Ordering::Relaxed);
-        let mut since = Instant::now();
-        loop {
-            let connection_notified = connection.sent.notified();
-            let client_notified = self.sent.notified();
-            pin!(connection_notified, client_notified);
-
-            // Registers for notifications before the check, so that none is missed.
-            connection_notified.as_mut().enable();
-            client_notified.as_mut().enable();
-            if let Some(charge) = self.charge(connection, message_bytes) {
-                // The next waiting response may fit as well.
-                connection.sent.notify_one();
-                self.sent.notify_one();
-                return Some(charge);
-            }
-
-            tokio::select! {
-                () = connection_notified => {}
-                () = client_notified => {}
-                () = sleep_until(since + timeout) => {}
-            }
-
-            let current_count = connection.sent_count.load(Ordering::Relaxed);
-            if current_count != sent_count {
-                sent_count = current_count;
-                since = Instant::now();
-            } else if since.elapsed() >= timeout {
-                return None;
-            }
-        }
-    }
-
-    /// Records that a response was abandoned because the client does not read.
-    pub(crate) fn record_abandoned(&self) {
-        *self.abandoned_at.lock() = Some(Instant::now());
-    }
-
-    /// Returns `true` if a response was abandoned recently.
-    pub(crate) fn is_stuck(&self) -> bool {
-        let abandoned_at = *self.abandoned_at.lock();
-        abandoned_at.is_some_and(|at| at.elapsed() < STUCK_DURATION)
-    }
-
-    fn record_sent(&self) {
-        self.sent_count.fetch_add(1, Ordering::Relaxed);
     }
 }
 
 impl Drop for UnreadCharge {
     fn drop(&mut self) {
-        let unread = &self.unread;
-        let before = unread.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-        unread.record_sent();
-        if let Some(connection) = &self.connection {
-            connection.record_sent();
-        }
-
-        // No call waits while less than half is used, so most responses need no notification.
-        if before >= unread.bytes_max / 2 {
-            unread.sent.notify_one();
-        }
-    }
-}
-
-/// Response bytes with their charge.
-struct ChargedBytes {
-    message: Vec<u8>,
-    _charge: UnreadCharge,
-}
-
-impl AsRef<[u8]> for ChargedBytes {
-    fn as_ref(&self) -> &[u8] {
-        &self.message
-    }
-}
-
-impl UnreadCharge {
-    /// Attaches the charge to a message. It counts until the last slice of the message is dropped.
-    pub(crate) fn attach_to(self, message: Vec<u8>) -> Bytes {
-        Bytes::from_owner(ChargedBytes {
-            message,
-            _charge: self,
-        })
+        self.unread.backlog.lock().remove(self.bytes);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+
     use futures_util::FutureExt as _;
+    use kvorum_member::MemoryPool;
 
     use super::*;
 
-    const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+    const RESPONSE_BYTES: usize = 30_000;
 
-    fn counted_bytes(unread: &UnreadResponses) -> usize {
-        unread.bytes.load(Ordering::Relaxed)
+    fn client() -> Arc<MemoryClient> {
+        MemoryPool::new(48 << 20, 0, Duration::ZERO, drop).client()
     }
 
-    #[tokio::test]
-    async fn waiters_proceed_when_responses_are_read() {
-        let client = UnreadResponses::new(10_000);
-        let connection = UnreadResponses::new(2_000);
-        let mut sent: Vec<_> = (0..9)
-            .map_while(|_| client.charge(&connection, 2_000))
-            .collect();
-        assert_eq!(sent.len(), 1 + 3, "includes the overhead per response");
-
-        let first = client.wait_charge(&connection, 2_000, TEST_TIMEOUT);
-        let second = client.wait_charge(&connection, 2_000, TEST_TIMEOUT);
-        pin!(first, second);
-        assert!(first.as_mut().now_or_never().is_none());
-        assert!(second.as_mut().now_or_never().is_none());
-
-        sent.truncate(1);
-        let first = first.await.expect("capacity was released");
-        let second = second.await.expect("for both");
-        drop((first, second, sent));
-        assert_eq!((counted_bytes(&client), counted_bytes(&connection)), (0, 0));
-    }
-
-    #[tokio::test]
-    async fn stalled_connection_does_not_block_others() {
-        let client = UnreadResponses::new(1_000);
-        let stuck = UnreadResponses::new(1_000);
-        let other = UnreadResponses::new(1_000);
-        let sent = [(); 2].map(|()| client.charge(&stuck, 400).expect("fits"));
-        let short = Duration::from_millis(20);
-        assert!(client.wait_charge(&stuck, 400, short).await.is_none());
-
-        for _ in 0..10 {
-            drop(
-                client
-                    .charge(&other, 400)
-                    .expect("below the connection's limit"),
-            );
-        }
-
-        drop(sent);
-        assert_eq!(
-            (
-                counted_bytes(&client),
-                counted_bytes(&stuck),
-                counted_bytes(&other)
-            ),
-            (0, 0, 0)
-        );
+    /// Returns as many responses as the connection may have.
+    fn fill(connection: &Arc<UnreadResponses>) -> Vec<UnreadCharge> {
+        let charge = || connection.charge(RESPONSE_BYTES);
+        std::iter::from_fn(|| connection.fits(RESPONSE_BYTES).then(charge)).collect()
     }
 
     #[test]
-    fn charge_lasts_until_last_slice_is_dropped() {
-        let client = UnreadResponses::new(1_000);
-        let message = client.charge_unchecked(400).attach_to(vec![7; 400]);
-        assert!(!client.is_full());
+    fn stalled_connection_leaves_room_for_others_of_its_client() {
+        let client = client();
+        let stalled = fill(&UnreadResponses::new(&client));
+        let healthy = fill(&UnreadResponses::new(&client));
+        assert!(stalled.len() > 100 && healthy.len() > stalled.len() / 3);
 
-        let another = client.charge_unchecked(400);
-        assert!(client.is_full());
-        let part = message.slice(399..);
-        drop((message, another));
-        assert_eq!(counted_bytes(&client), 400 + RESPONSE_OVERHEAD_BYTES);
+        drop((stalled, healthy));
+        assert_eq!(client.response_buffers().held_bytes(), 0);
+    }
 
-        drop(part);
-        assert_eq!(counted_bytes(&client), 0);
+    #[tokio::test(start_paused = true)]
+    async fn calls_wait_in_order_for_as_long_as_the_client_pauses() {
+        let connection = UnreadResponses::new(&client());
+        let mut unread = fill(&connection);
+        let mut waiting = pin!(connection.wait_for(RESPONSE_BYTES));
+        let paused = tokio::time::timeout(Duration::from_secs(100), &mut waiting);
+        assert!(paused.await.is_err());
+
+        unread.truncate(unread.len() / 2);
+        assert!(!connection.fits(RESPONSE_BYTES), "an earlier call waits");
+        assert!(connection.wait_for(0).now_or_never().is_none());
+        drop(waiting.await);
+        assert!(connection.fits(RESPONSE_BYTES));
     }
 }

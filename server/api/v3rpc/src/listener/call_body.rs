@@ -8,7 +8,6 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
 use http::HeaderMap;
 use hyper::body::{Body, Frame, SizeHint};
 use kvorum_member::StandingMemory;
@@ -19,9 +18,6 @@ use crate::gateway::ReplyBody;
 use crate::grpc::framing::{self, FrameBuf};
 use crate::grpc::response_writer::LargeMessage;
 use crate::limits::client::{ClientLimiter, OpenStreamGuard};
-
-/// Future that resolves when a message may be sent; see [`crate::grpc::response_writer::wait_charge`].
-type WaitingMessage = Pin<Box<dyn Future<Output = Option<FrameBuf>>>>;
 
 /// What the stream of a tonic service holds.
 type ServiceGuards = (OpenStreamGuard<Arc<ClientLimiter>>, StandingMemory);
@@ -36,9 +32,7 @@ enum Content {
     Empty,
     /// Message of a successful unary call.
     Message(FrameBuf),
-    /// Message that waits until the client has read earlier ones. The stream is reset if it does not.
-    Waiting(WaitingMessage),
-    Large(LocalBoxStream<'static, FrameBuf>),
+    Large(LargeMessage),
     /// Only the trailers of a successful call remain.
     Trailers,
     Stream(Box<ResponseEvents>),
@@ -69,16 +63,9 @@ impl CallBody {
         Self::new(Content::Message(message))
     }
 
-    /// Message of a successful unary call that has to wait for its client.
-    pub(crate) fn waiting(message: impl Future<Output = Option<FrameBuf>> + 'static) -> Self {
-        Self::new(Content::Waiting(Box::pin(message)))
-    }
-
     /// Large message of a successful unary call.
-    pub(crate) fn large(message: LargeMessage) -> Self {
-        let next =
-            |mut message: LargeMessage| async move { Some((message.next().await?, message)) };
-        Self::new(Content::Large(stream::unfold(message, next).boxed_local()))
+    pub(crate) const fn large(message: LargeMessage) -> Self {
+        Self::new(Content::Large(message))
     }
 
     /// Responses of a streaming call.
@@ -121,17 +108,7 @@ impl Body for CallBody {
                 this.content = Content::Trailers;
                 Some(message)
             }
-            Content::Waiting(message) => match ready!(message.as_mut().poll(task)) {
-                Some(message) => {
-                    this.content = Content::Trailers;
-                    Some(message)
-                }
-                None => {
-                    this.content = Content::Empty;
-                    return Poll::Ready(Some(Err(h2::Reason::ENHANCE_YOUR_CALM.into())));
-                }
-            },
-            Content::Large(chunks) => ready!(chunks.as_mut().poll_next(task)),
+            Content::Large(chunks) => chunks.next(),
             Content::Stream(events) => match ready!(events.poll_next(task)) {
                 Some(payload) => Some(payload),
                 None => {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use axum::Router;
 use bytes::{Bytes, BytesMut};
-use kvorum_member::MemoryReservation;
+use kvorum_member::{ConnectionProgress, MemoryReservation};
 use kvorum_net::{ConnectionSlot, stream_socket};
 use kvorum_pki::Serial;
 use kvorum_pki::tls::{describe_io_error, with_ended_chain};
@@ -35,6 +35,7 @@ use crate::listener::charged_writes::ChargedWrites;
 use crate::listener::handshake_failure::{reason_of_certificate, reason_of_handshake};
 use crate::listener::rejection_log::RejectionLog;
 use crate::listener::{http1, http2, https_redirect};
+use crate::log_limit::LogLimit;
 use crate::options::{ListenerConfig, ListenerScope, ServerOptions};
 use crate::shutdown::ShutdownSignal;
 
@@ -57,6 +58,7 @@ pub(crate) struct ConnectionContext {
     pub(crate) service: Service,
     /// Log of rejected connections.
     pub(crate) rejection_log: RejectionLog,
+    pub(crate) stall_log: LogLimit,
 }
 
 /// Service of all connections of one thread.
@@ -76,6 +78,7 @@ struct ConnectedClient {
     identity: ClientIdentity,
     /// `None` on the Unix socket.
     slot: Option<ConnectionSlot>,
+    progress: Arc<ConnectionProgress>,
 }
 
 /// Serves one connection until it ends.
@@ -129,6 +132,7 @@ pub(crate) async fn serve_local(
         is_tls: false,
         identity: ClientIdentity::local_admin(name),
         slot: None,
+        progress: ConnectionProgress::new(),
     };
     if let Err(error) = serve_protocol(&cx, &config, client, socket, stop).await {
         tracing::debug!(%error, "local connection ended");
@@ -161,6 +165,7 @@ async fn serve_socket(
         is_tls,
         identity: ClientIdentity::Anonymous,
         slot: Some(slot.clone()),
+        progress: ConnectionProgress::new(),
     };
 
     match &config.tls {
@@ -220,7 +225,7 @@ async fn serve_socket(
             let router = https_redirect::router();
             http1::serve_router(
                 router,
-                (client.info(), client.slot),
+                (client.info(), client.slot, client.progress),
                 socket,
                 &cx.options,
                 &client.identity,
@@ -302,7 +307,7 @@ async fn serve_api(
 
         let deadline = Instant::now() + HOLD_TIMEOUT;
         let read_ahead = setup_step(deadline, &mut stop, hold(api, is_brief, &mut socket)).await?;
-        let socket = PacedReads::new(socket, Arc::clone(&info.limiter), info.small_calls.clone());
+        let socket = PacedReads::new(socket, info.small_calls.clone());
         http2::serve(Rc::clone(api), info, socket, read_ahead, stop).await
     });
     if !is_brief {
@@ -415,23 +420,35 @@ async fn serve_protocol(
         slot.authenticate();
     }
 
-    match &cx.service {
+    let (remote, progress) = (client.remote, Arc::clone(&client.progress));
+    let socket = progress.track(socket);
+    let supervised = match &cx.service {
         Service::Api(api) => {
             let info = client.api_info(api, config);
-            serve_api(cx, api, info, (socket, read_ahead), stop).await
+            let (calls, responses) = (info.small_calls.clone(), Arc::clone(&info.unread_responses));
+            let holds_buffers = || calls.is_charged() || responses.is_charged();
+            let serving = pin!(serve_api(cx, api, info, (socket, read_ahead), stop));
+            progress.supervise(serving, holds_buffers).await
         }
         Service::Router(router) => {
-            http1::serve_router(
+            let serving = pin!(http1::serve_router(
                 router.clone(),
-                (client.info(), client.slot),
+                (client.info(), client.slot, client.progress),
                 rewind(socket, read_ahead),
                 &cx.options,
                 &client.identity,
                 stop,
-            )
-            .await
+            ));
+            progress.supervise(serving, || false).await
         }
-    }
+    };
+
+    supervised.unwrap_or_else(|reason| {
+        if let Some(suppressed) = cx.stall_log.take_suppressed(Instant::now().into_std()) {
+            tracing::warn!(%remote, %reason, suppressed, "closed stalled connection");
+        }
+        Ok(())
+    })
 }
 
 impl ConnectedClient {
@@ -457,6 +474,7 @@ impl ConnectedClient {
             .as_ref()
             .map(|key| (key.user.as_str(), key_id(cx, &key.sha256, &key.serial)));
         let instances = cx.handle.telemetry().instances();
+        let memory = limiter.memory.on_connection(&self.progress);
 
         ConnectionInfo {
             client: Arc::new(instances.connect(from, certificate)),
@@ -466,9 +484,11 @@ impl ConnectedClient {
             identity: self.identity,
             from: Some(from),
             port: self.remote.port(),
-            small_calls: SmallCalls::new(limiter.memory.call_buffers()),
+            small_calls: SmallCalls::new(&memory),
             limiter,
-            unread_responses: UnreadResponses::for_connection(),
+            unread_responses: UnreadResponses::new(&memory),
+            progress: self.progress,
+            memory,
             read_receipt: Arc::default(),
             calls: CallExecutor::default(),
         }

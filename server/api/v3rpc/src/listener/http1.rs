@@ -22,6 +22,7 @@ use hyper::{
     service::{Service, service_fn},
 };
 use hyper_util::rt::TokioIo;
+use kvorum_member::ConnectionProgress;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::watch,
@@ -112,12 +113,13 @@ pub(crate) async fn serve_gateway(
     Ok(())
 }
 
-/// Serves requests with `router`, adding `client` and `slot` to the extensions of each.
+/// Serves requests with `router`, adding `client`, `slot` and `progress` to the extensions of each.
 pub(crate) async fn serve_router(
     router: Router,
-    (client, slot): (
+    (client, slot, progress): (
         kvorum_member::ConnectionInfo,
         Option<kvorum_net::ConnectionSlot>,
+        Arc<ConnectionProgress>,
     ),
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     options: &ServerOptions,
@@ -126,6 +128,7 @@ pub(crate) async fn serve_router(
 ) -> io::Result<()> {
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(client.clone());
+        request.extensions_mut().insert(Arc::clone(&progress));
         if let Some(slot) = slot.clone() {
             request.extensions_mut().insert(slot);
         }
@@ -343,7 +346,15 @@ mod tests {
         let (stopping, stop) = ShutdownSignal::new();
         stopping.send_replace(true);
         let identity = ClientIdentity::Anonymous;
-        let served = serve_router(router, (client, None), socket, &options, &identity, stop).await;
+        let served = serve_router(
+            router,
+            (client, None, ConnectionProgress::new()),
+            socket,
+            &options,
+            &identity,
+            stop,
+        )
+        .await;
         served.expect("ends without an error");
     }
 }

@@ -31,8 +31,9 @@ use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::error::Status;
 use crate::gateway;
+use crate::grpc::framing::FrameBuf;
 use crate::grpc::message_stream::RequestBody;
-use crate::grpc::response_writer::{self, LargeCall};
+use crate::grpc::response_writer::EncodedResponse;
 use crate::grpc::{framing, headers};
 use crate::limits::receive::stream_window_bytes;
 use crate::listener::call_body::CallBody;
@@ -526,29 +527,17 @@ fn ready_response(response: Response<CallBody>) -> ResponseFuture {
 
 /// Returns the response to a unary call that has succeeded. `open` counts the call until the response has been sent.
 fn unary_response(
-    info: &Rc<ConnectionInfo>,
-    (response, permit): unary::UnaryResponse<'_>,
-    mut open: OpenCall,
+    info: &ConnectionInfo,
+    response: EncodedResponse,
+    open: OpenCall,
 ) -> Response<CallBody> {
-    let response = response.into_small();
-    if let (Ok(message), Some(memory)) = (&response, &mut open.memory) {
-        memory.grow(message.len());
-    }
-
-    let body = match response {
-        Err(large) => CallBody::large(large.into_large(info, LargeCall::Unary(open))),
-        Ok(message) => match response_writer::charge(info, message, open) {
-            Ok(message) => CallBody::message(message),
-            // Keeps its permit, so that the client cannot start more calls.
-            Err((message, open)) => {
-                let permit = permit.map(|permit| info.limiter.detach(permit));
-                let charged = response_writer::wait_charge(Rc::clone(info), message, open);
-                CallBody::waiting(async move {
-                    let _permit = permit;
-                    charged.await
-                })
-            }
-        },
+    let body = match response.into_small() {
+        Ok(message) => CallBody::message(FrameBuf::Charged {
+            _charge: info.unread_responses.charge(message.len()),
+            _open: open,
+            message,
+        }),
+        Err(large) => CallBody::large(large.into_large(info, Some(open))),
     };
     framing::response_head().map(|()| body)
 }

@@ -1,6 +1,6 @@
 //! `KV.RangeStream` of etcd 3.7: a range in several responses, all at the same revision.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_core::auth::required_permissions;
@@ -18,12 +18,8 @@ use crate::grpc::framing::new_message_buffer;
 use crate::grpc::message_stream::MessageStream;
 use crate::grpc::range_response::{RangeResponseParts, field_bytes, put_length};
 use crate::grpc::response_stream::ResponseStream;
-use crate::grpc::response_writer::{EncodedResponse, LargeCall};
+use crate::grpc::response_writer::EncodedResponse;
 use crate::limits::client::ClientLimiter;
-
-/// Part of a message that HTTP/2 buffers while the client does not read, in bytes. Unlike the rest, it cannot be taken
-/// back, so it counts as standing memory.
-const UNREAD_BYTES_MAX: usize = 128 * 1024;
 
 /// Sends a range in chunks. The next chunk is read once the client has taken the previous one, so a slow client costs
 /// the memory of one. Each chunk acquires a call permit.
@@ -59,7 +55,8 @@ pub(crate) async fn range_stream(
     loop {
         out.wait_for_capacity().await;
         let permit = limiter.acquire_step().await;
-        let mut reservation = limiter.memory.reserve();
+        // Nothing else pays for a small chunk that the client does not read.
+        let mut reservation = Arc::clone(&out.info.memory).reserve_exact(0).await?;
         let chunk = chunks.next(&mut reservation).await?;
         drop(permit);
         let last = chunk.last.is_some();
@@ -67,16 +64,8 @@ pub(crate) async fn range_stream(
         let message = chunk_frame(&chunk, header)?;
         drop(chunk);
 
-        let unread_bytes = message.len().min(UNREAD_BYTES_MAX);
-        let unread =
-            handle.hold_reserved_memory(&limiter.memory, &out.traffic.client, unread_bytes);
-        let call = match (unread, out.open.clone()) {
-            // Clients do not retry this call, so it shares their limit of unread responses instead, as a `Range` does.
-            (Err(_), Some(open)) => LargeCall::Unary(open),
-            (unread, open) => LargeCall::Stream(Rc::new((unread?, open))),
-        };
         let response = EncodedResponse::with_reservation(message, reservation);
-        out.send_response(response, call).await;
+        out.send_response(response).await;
         if last {
             return Ok(());
         }

@@ -1,7 +1,5 @@
 //! `Maintenance.Snapshot`: the file in chunks, followed by its checksum. As in etcd, responses have no header.
 
-use std::rc::Rc;
-
 use kvorum_core::etcd_version::STORAGE_VERSION;
 use kvorum_member::MemberHandle;
 use kvorum_proto::AuditOperation;
@@ -13,7 +11,6 @@ use crate::error::Status;
 use crate::grpc::framing::encode_message;
 use crate::grpc::message_stream::MessageStream;
 use crate::grpc::response_stream::ResponseStream;
-use crate::grpc::response_writer::LargeCall;
 use crate::limits::client::ClientLimiter;
 use crate::services::audit;
 
@@ -50,9 +47,7 @@ pub(crate) async fn snapshot(
             blob: chunk.blob,
             version: STORAGE_VERSION.to_owned(),
         };
-        let call = LargeCall::Stream(Rc::new(out.open.clone()));
-        out.send_response(encode_message(&response)?.into(), call)
-            .await;
+        out.send_response(encode_message(&response)?.into()).await;
     }
 
     Ok(())

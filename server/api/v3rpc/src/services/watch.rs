@@ -57,7 +57,7 @@ pub(crate) async fn watch(
 ) -> Result<(), Status> {
     let mut stream = handle
         .watch(origin, message_bytes_max)
-        .charged_to(&out.info.limiter.memory)
+        .charged_to(&out.info.memory)
         .confirmed_by(&out.info.read_receipt);
     let mut half_closed = false;
     let mut requests = 0_u32;
@@ -196,7 +196,7 @@ async fn respond(
     batch.add(first)?;
 
     // What is taken from the member's queue makes room for more there, so a client without room gets small batches.
-    let buffers = out.info.limiter.memory.stream_buffers();
+    let buffers = out.info.memory.stream_buffers();
     let bytes_max = BATCH_BYTES.min(buffers.room_bytes(Need::Ahead));
     while batch.bytes < bytes_max
         && let Some(frame) = stream.try_next()

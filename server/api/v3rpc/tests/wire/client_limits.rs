@@ -1,13 +1,17 @@
-//! Byte limits per client, for messages that arrive slowly and responses that the client does not read.
+//! Slow clients: messages that arrive slowly and responses that the client does not read.
 
 use std::{net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
+use futures_util::future::try_join_all;
+use h2::SendStream;
+use h2::client::{ResponseFuture, SendRequest};
 use kvorum_proto::etcdserverpb::{
     PutRequest, PutResponse, RangeRequest, RangeResponse, WatchResponse,
 };
 use tokio::{
     net::{TcpSocket, TcpStream},
+    sync::oneshot,
     time::timeout,
 };
 
@@ -94,7 +98,7 @@ async fn slow_large_messages_do_not_starve_other_clients() {
 }
 
 /// Connects with a stream flow-control window of `bytes`.
-async fn connect_with_window(server: &TestServer, bytes: u32) -> h2::client::SendRequest<Bytes> {
+async fn connect_with_window(server: &TestServer, bytes: u32) -> SendRequest<Bytes> {
     let socket = TcpStream::connect(server.address).await.expect("listening");
     let (sender, connection) = h2::client::Builder::new()
         .initial_window_size(bytes)
@@ -106,124 +110,146 @@ async fn connect_with_window(server: &TestServer, bytes: u32) -> h2::client::Sen
     sender
 }
 
-#[tokio::test]
-#[ignore = "slow tier: long"]
-async fn limits_unread_grpc_responses() {
-    let server = TestServer::start(TestServerOptions::default()).await;
-    let client = Client::connect(&server).await;
-    let stored = client
-        .unary::<PutResponse>(PUT, &PutRequest::new("k", vec![7; 60_000]))
-        .await;
-    stored.expect("stored");
-
-    let sender = connect_with_window(&server, 0).await;
-    let mut bodies = Vec::new();
-
-    // The limits are 4 MiB for the client, a 64th of the pool, and 256 KiB for the connection. That is
-    // enough for 69 and 4 responses.
-    for _ in 0..100 {
-        let request = http::Request::post(format!("http://localhost{RANGE}"))
-            .header("content-type", "application/grpc")
-            .header("te", "trailers")
-            .body(())
-            .expect("valid headers");
-        let mut sender = sender.clone().ready().await.expect("open");
-        let (response, mut request_body) = sender.send_request(request, false).expect("open");
-        request_body.send_data(framed(&get()), true).expect("open");
-        let response = response.await.expect("headers are not flow-controlled");
-        bodies.push(response.into_body());
-    }
-
-    for body in &mut bodies[73..] {
-        let chunk = timeout(TEST_TIMEOUT, body.data())
-            .await
-            .expect("abandoned in time");
-        let error = chunk.expect("no clean end").expect_err("stream reset");
-        assert_eq!(error.reason(), Some(h2::Reason::ENHANCE_YOUR_CALM));
-    }
-
-    for body in &mut bodies[..73] {
-        body.flow_control().release_capacity(0).expect("still open");
-    }
-
-    // Connections that read are served, even of the same client.
-    for client in [client, connect_other_client(&server).await] {
-        let read: RangeResponse = client.unary(RANGE, &get()).await.expect("served");
-        assert_eq!(read.kvs.len(), 1);
-    }
+/// Sends a complete request on a connection.
+async fn send(sender: &SendRequest<Bytes>, path: &str, body: Bytes) -> ResponseFuture {
+    open(sender, path, body, true).await.0
 }
 
-#[tokio::test]
-async fn limits_unread_json_responses() {
-    let server = TestServer::start(TestServerOptions::default()).await;
-    let client = Client::connect(&server).await;
-    let stored = client
-        .unary::<PutResponse>(PUT, &PutRequest::new("k", vec![7; 40_000]))
-        .await;
-    stored.expect("stored");
-
-    let sender = connect_with_window(&server, 0).await;
-    let mut responses = Vec::new();
-    for _ in 0..100 {
-        let request = http::Request::post("http://localhost/v3/kv/range")
-            .body(())
-            .expect("valid");
-        let mut sender = sender.clone().ready().await.expect("open");
-        let (response, mut request_body) = sender.send_request(request, false).expect("open");
-        let key = Bytes::from_static(br#"{"key":"aw=="}"#);
-        request_body.send_data(key, true).expect("open");
-        responses.push(response.await.expect("headers are not flow-controlled"));
+async fn open(
+    sender: &SendRequest<Bytes>,
+    path: &str,
+    body: Bytes,
+    is_complete: bool,
+) -> (ResponseFuture, SendStream<Bytes>) {
+    let mut request = http::Request::post(format!("http://localhost{path}"));
+    if !path.starts_with("/v3/") {
+        request = request.header("content-type", "application/grpc");
     }
 
-    let statuses: Vec<_> = responses
-        .iter()
-        .map(|response| response.status().as_u16())
-        .collect();
-    // The limit is 4 MiB, and each response has 53,333 characters plus field names. Responses that have already been
-    // requested are sent as well.
-    let accepted = statuses
-        .iter()
-        .position(|status| *status != 200)
-        .expect("some are rejected");
-    assert!((70..80).contains(&accepted), "{accepted}");
-    assert!(statuses[accepted..].iter().all(|status| *status == 429));
-
-    let read: RangeResponse = client.unary(RANGE, &get()).await.expect("served");
-    assert_eq!(read.kvs.len(), 1);
+    let mut sender = sender.clone().ready().await.expect("open");
+    let sent = sender.send_request(request.body(()).expect("valid headers"), false);
+    let (response, mut request_body) = sent.expect("open");
+    request_body.send_data(body, is_complete).expect("open");
+    (response, request_body)
 }
 
-#[tokio::test]
-#[ignore = "slow tier: long"]
-async fn unread_json_response_gives_way() {
+/// Reads a successful response to its end, and returns its size.
+async fn read(response: ResponseFuture) -> Result<usize, h2::Error> {
+    let response = response.await?;
+    assert_eq!(response.status(), 200);
+
+    let (mut body, mut bytes) = (response.into_body(), 0);
+    while let Some(chunk) = body.data().await {
+        let count = chunk?.len();
+        body.flow_control().release_capacity(count)?;
+        bytes += count;
+    }
+    Ok(bytes)
+}
+
+/// Starts a server with a small pool, and with values of `value_bytes` under `keys`.
+async fn start_small(keys: &[&'static str], value_bytes: usize) -> (TestServer, Client) {
     let server = TestServer::start(TestServerOptions {
         pool_bytes: 12 << 20,
         ..TestServerOptions::default()
     })
     .await;
+
     let client = Client::connect(&server).await;
-    for key in ["a", "b", "c", "d"] {
-        let put = PutRequest::new(key, vec![7; 500_000]);
-        client
-            .unary::<PutResponse>(PUT, &put)
-            .await
-            .expect("stored");
+    for key in keys {
+        let put = PutRequest::new(*key, vec![7; value_bytes]);
+        let stored = client.unary::<PutResponse>(PUT, &put).await;
+        stored.expect("stored");
     }
+    (server, client)
+}
 
-    // Each listing needs 8 MB, and then holds almost 3 MB, so the third has to wait.
-    let sender = connect_with_window(&server, 0).await;
-    let mut unread = Vec::new();
-    for _ in 0..3 {
-        let request = http::Request::post("http://localhost/v3/kv/range");
-        let mut sender = sender.clone().ready().await.expect("open");
-        let request = request.body(()).expect("valid");
-        let (response, mut request_body) = sender.send_request(request, false).expect("open");
-        let all = Bytes::from_static(br#"{"key":"AA==","range_end":"AA=="}"#);
-        request_body.send_data(all, true).expect("open");
+/// The responses would fill the pool. Those of a paused process wait, and another process at its address is served.
+#[tokio::test]
+async fn paused_connection_gets_its_responses_and_delays_no_other_of_its_client() {
+    const VALUE_BYTES: usize = 40_000;
 
-        let response = response.await.expect("headers are not flow-controlled");
-        assert_eq!(response.status(), 200);
-        unread.push(response);
+    let (server, healthy) = start_small(&["k"], VALUE_BYTES).await;
+    let json = Bytes::from_static(br#"{"key":"aw=="}"#);
+
+    for (path, request) in [(RANGE, framed(&get())), ("/v3/kv/range", json)] {
+        // The link carries nothing to the client until `pause` is dropped.
+        let socket = TcpStream::connect(server.address).await.expect("listening");
+        let (mut from_server, to_server) = socket.into_split();
+        let (received, mut link) = tokio::io::duplex(1 << 16);
+        let (pause, resumed) = oneshot::channel::<()>();
+        tokio::spawn(async move {
+            let _ = resumed.await;
+            tokio::io::copy(&mut from_server, &mut link).await
+        });
+        let handshake = h2::client::Builder::new()
+            .initial_max_send_streams(usize::MAX)
+            .initial_connection_window_size(16 << 20)
+            .handshake(tokio::io::join(received, to_server));
+        let (paused, connection) = handshake.await.expect("it needs no response");
+        tokio::spawn(connection);
+
+        let mut responses = Vec::new();
+        for _ in 0..300 {
+            responses.push(send(&paused, path, request.clone()).await);
+        }
+
+        let get = get();
+        for _ in 0..10 {
+            let reads = (0..20).map(|_| healthy.unary::<RangeResponse>(RANGE, &get));
+            let served = timeout(TEST_TIMEOUT, try_join_all(reads)).await;
+            served.expect("no wait").expect("served");
+        }
+
+        drop(pause);
+        let sizes = timeout(TEST_TIMEOUT, try_join_all(responses.into_iter().map(read))).await;
+        let sizes = sizes.expect("no deadlock").expect("none is reset");
+        assert!(sizes.iter().all(|bytes| *bytes > VALUE_BYTES), "{path}");
     }
+}
+
+/// After a reset of its stream, a client would repeat the call, or take it for rejected.
+#[tokio::test]
+#[ignore = "slow tier: long"]
+async fn stalled_connection_is_closed_when_another_waits_for_its_memory() {
+    let all = RangeRequest {
+        key: "\0".into(),
+        range_end: "\0".into(),
+        ..RangeRequest::default()
+    };
+    let json = Bytes::from_static(br#"{"key":"AA==","range_end":"AA=="}"#);
+    let upload = framed(&PutRequest::new("k", vec![7; 500_000])).slice(..20_000);
+
+    // A listing in JSON needs 8 MB, so it cannot be served beside any of these.
+    let stall = async |path: &str, request: Bytes, calls: usize| {
+        let (server, _) = start_small(&["a", "b", "c", "d"], 500_000).await;
+        let stalled = connect_with_window(&server, 0).await;
+        let mut unfinished = Vec::new();
+        for _ in 0..calls {
+            unfinished.push(open(&stalled, path, request.clone(), path != PUT).await);
+        }
+
+        let healthy = connect_with_window(&server, 1 << 20).await;
+        let (response, _request_body) = unfinished.remove(0);
+        let listing = async {
+            loop {
+                let listed = read(send(&healthy, "/v3/kv/range", json.clone()).await).await;
+                assert!(listed.expect("served") > 2_000_000);
+            }
+        };
+        let ended = tokio::select! {
+            ended = timeout(TEST_TIMEOUT, read(response)) => ended,
+            never = listing => never,
+        };
+        let error = ended.expect("it gives way").expect_err("it is incomplete");
+        assert!(error.is_io(), "{path}: {error}");
+    };
+
+    tokio::join!(
+        stall(RANGE, framed(&all), 2),
+        stall("/v3/kv/range", json.clone(), 2),
+        stall(PUT, upload, 3),
+    );
 }
 
 #[tokio::test]

@@ -44,7 +44,6 @@ async fn start_with_timeouts(timeout: Duration) -> TestServer {
         tls: true,
         header_timeout: timeout,
         handshake_timeout: timeout,
-        body_timeout: timeout,
         ..TestServerOptions::default()
     })
     .await
@@ -171,35 +170,6 @@ async fn connection_setup_steps_time_out() {
             "the timeout of step {step} is fixed or too long"
         );
     }
-}
-
-#[tokio::test]
-async fn incomplete_message_times_out() {
-    let server = start_with_short_timeouts().await;
-    let client = Client::connect(&server).await;
-    let put = PutRequest::new("k", vec![7; 10_000]);
-    let message = framed(&put);
-
-    for (sent, text) in [
-        (0, "0 bytes received"),
-        (3, "0 bytes received"),
-        (500, "495 of 10006 bytes received"),
-    ] {
-        let mut call = client.open(PUT, &[]).await;
-        call.requests
-            .send_data(message.slice(..sent), false)
-            .expect("open");
-        let error = call.next::<PutResponse>().await.expect_err("timed out");
-        assert_eq!(error.code, 4, "DeadlineExceeded");
-        let before = "kvorum: timed out receiving the request message: ";
-        assert_eq!(error.message, format!("{before}{text}"));
-    }
-
-    // The connection is still usable.
-    client
-        .unary::<PutResponse>(PUT, &put)
-        .await
-        .expect("a complete message");
 }
 
 #[tokio::test]

@@ -22,7 +22,6 @@ pub(crate) struct TestServerOptions {
     pub(crate) scope: ListenerScope,
     pub(crate) header_timeout: Duration,
     pub(crate) handshake_timeout: Duration,
-    pub(crate) body_timeout: Duration,
     pub(crate) drain_timeout: Duration,
     /// Interval of the server's pings, and time for the response.
     pub(crate) keepalive: Duration,
@@ -38,7 +37,6 @@ impl Default for TestServerOptions {
             scope: ListenerScope::Client,
             header_timeout: Duration::from_secs(10),
             handshake_timeout: Duration::from_secs(10),
-            body_timeout: Duration::from_secs(20),
             drain_timeout: ServerOptions::default().drain_timeout,
             keepalive: Duration::from_secs(3600),
             pool_bytes: 256 << 20,
@@ -109,7 +107,6 @@ impl TestServer {
         let options = ServerOptions {
             header_timeout: test_options.header_timeout,
             handshake_timeout: test_options.handshake_timeout,
-            body_timeout: test_options.body_timeout,
             drain_timeout: test_options.drain_timeout,
             max_request_bytes: 64 * 1024,
             keepalive_interval: test_options.keepalive,

@@ -104,6 +104,10 @@ impl From<Error> for AdminError {
             Error::ResponseTooLarge => Self::unavailable(
                 "the request exceeds the member's memory limit: select fewer keys, or raise memory-limit",
             ),
+            // Clients do not retry after this code.
+            Error::ResponseOmitted => Self::unprocessable(
+                "the request was applied, but its response does not fit into the member's memory: do not repeat it; read the current state, or raise memory-limit",
+            ),
             other => Self::unavailable(other.to_string()),
         }
     }

@@ -13,6 +13,7 @@ use kvorum_core::Error;
 use tokio::sync::Mutex;
 
 use crate::state::memory::pool::{MemoryClient, MemoryPool, MemoryReservation};
+use crate::state::memory::progress::{ConnectionProgress, Transfer};
 
 /// A charge grows in multiples of this, so that few allocations take the pool's lock.
 const STEP_BYTES: usize = 16 * 1024;
@@ -37,6 +38,19 @@ impl RequestAccount {
     #[must_use]
     pub fn with_client(self, client: Arc<MemoryClient>) -> Self {
         Self { client, ..self }
+    }
+
+    /// Counts its requests as those of one connection.
+    #[must_use]
+    pub fn on_connection(self, progress: &Arc<ConnectionProgress>) -> Self {
+        let client = self.client.on_connection(progress);
+        self.with_client(client)
+    }
+
+    /// Records that the member waits for the client to send or to read a body.
+    #[must_use]
+    pub fn begin_transfer(&self) -> Transfer {
+        self.client.begin_transfer()
     }
 
     /// Returns `true` while it has a clone or a request.
@@ -245,13 +259,6 @@ impl RequestMemory {
             held.reserve.shrink_to(rest_bytes);
         }
         self.0.held_bytes.store(held.bytes(), Relaxed);
-    }
-
-    /// Returns `true` if a response that its client has stopped reading must be abandoned, because others wait for its memory.
-    #[must_use]
-    pub fn must_give_way(&self) -> bool {
-        let held = self.0.held.try_lock();
-        held.is_ok_and(|held| held.pool.must_give_way(true))
     }
 }
 

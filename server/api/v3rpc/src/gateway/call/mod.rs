@@ -64,7 +64,7 @@ pub(super) async fn handle(
         response,
     };
 
-    let mut json_body = JsonBody::new(body, &cx.message_limits, &info.limiter.memory);
+    let mut json_body = JsonBody::new(body, cx.options.message_bytes_max(), &info.memory);
     let handling = async {
         let requests = if rpc.client_streaming {
             requests(request, json_body)

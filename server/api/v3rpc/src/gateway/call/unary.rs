@@ -13,7 +13,6 @@ use crate::error::Status;
 use crate::gateway::reply::{self, ReplyBody};
 use crate::gateway::transcode;
 use crate::grpc::message_stream::{JSON_RESPONSE_COPIES, RequestBody};
-use crate::limits::limit_error::ClientLimitError;
 use crate::route::Unary;
 
 /// Serves a unary call.
@@ -23,16 +22,10 @@ pub(super) async fn serve(
     rpc: Unary,
     requests: RequestBody,
 ) -> Result<Response<ReplyBody>, Status> {
-    let unread = call.info.limiter.unread_responses();
-    if unread.is_full() {
-        // No other limit covers small responses that a client does not read.
-        return Err(ClientLimitError::UnreadBytes(unread.bytes_max()).into());
-    }
-
     let handling = unary::handle(cx, &call.info, &call.route, rpc, &call.metadata, requests);
-    let (mut response, _) = Box::pin(handling).await?;
+    let mut response = Box::pin(handling).await?;
     let reserved = response.take_reservation();
-    let mut reservation = reserved.unwrap_or_else(|| call.info.limiter.memory.reserve());
+    let mut reservation = reserved.unwrap_or_else(|| call.info.memory.reserve());
     let bytes = response.message_bytes();
     if bytes > REPLY_FREE_BYTES {
         // A range has reserved this already.
@@ -50,13 +43,5 @@ pub(super) async fn serve(
     let json = transcode::run(bytes, write).await?;
     reservation.shrink_to(json.len());
 
-    // The call has taken effect, so the response is sent even if it exceeds the limit.
-    let json = if reservation.is_large() {
-        json.into()
-    } else {
-        let mut charge = call.info.limiter.memory.call_buffers().charge();
-        charge.resize(json.len());
-        charge.attach_to(unread.charge_unchecked(json.len()).attach_to(json.into()))
-    };
-    Ok(reply::message(json, reservation))
+    Ok(reply::message(json.into(), reservation, &call.info))
 }

@@ -1,11 +1,13 @@
 //! The memory pool: one account for everything that clients make a member hold.
 //!
 //! [`usage`] and [`ledger`] are the rules, without threads or time. [`pool`] shares them between threads, [`meter`] builds
-//! responses of unknown size under them, and [`capacity_check`] reports rejections. `server/decisions/memory-pool.md` has the design.
+//! responses of unknown size under them, and [`capacity_check`] reports rejections. [`progress`] decides when a slow client gives way.
+//! `server/decisions/memory-pool.md` has the design.
 
 pub(crate) mod capacity_check;
 pub(crate) mod lease_keys;
 mod ledger;
 pub(crate) mod meter;
 pub(crate) mod pool;
+pub(crate) mod progress;
 pub(crate) mod usage;

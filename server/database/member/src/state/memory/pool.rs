@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::ledger::{ClaimId, ClientId, Ledger};
+use super::ledger::{ClaimId, ClientId, ConnectionId, Ledger};
+use super::progress::{ConnectionProgress, Transfer};
 use super::usage::{MemoryUsage, Priority};
 
 /// Size up to which a request is not charged. Most stay below it.
@@ -32,6 +33,8 @@ pub struct MemoryPool {
     /// These two change without the lock. The ledger learns their sizes, and sets their limits, at each update.
     stream_buffers: Arc<BufferBudget>,
     call_buffers: Arc<BufferBudget>,
+    /// Number of times that a call has lacked memory because of the buffers of others.
+    buffer_waits: AtomicU64,
     /// Size of the cache, as last passed to `resize_cache`.
     cache_bytes: AtomicUsize,
     resize_cache: Box<dyn Fn(usize) + Send + Sync>,
@@ -70,6 +73,7 @@ impl MemoryPool {
             last_id: AtomicU64::new(0),
             stream_buffers: BufferBudget::new(capacity_bytes / STREAM_BUFFER_PARTS),
             call_buffers: BufferBudget::new(capacity_bytes / CALL_BUFFER_PARTS),
+            buffer_waits: AtomicU64::new(0),
             cache_bytes: AtomicUsize::new(0),
             resize_cache: Box::new(resize_cache),
         })
@@ -88,7 +92,9 @@ impl MemoryPool {
             id: ClientId(self.next_id()),
             stream_buffers: self.stream_buffers.account(),
             call_buffers: self.call_buffers.account(),
+            response_buffers: self.call_buffers.account(),
             read_ahead_buffers: self.call_buffers.account(),
+            connection: None,
         })
     }
 
@@ -108,6 +114,20 @@ impl MemoryPool {
     #[must_use]
     pub fn unused_bytes(&self) -> usize {
         self.state.lock().ledger.unused_bytes()
+    }
+
+    /// Returns the number of requests that wait for memory.
+    #[must_use]
+    pub fn waiting_requests(&self) -> usize {
+        self.state.lock().ledger.waiting()
+    }
+
+    pub(super) fn is_awaited(&self, connection: ConnectionId) -> bool {
+        self.state.lock().ledger.is_awaited(connection)
+    }
+
+    pub(super) fn buffer_waits(&self) -> u64 {
+        self.buffer_waits.load(Ordering::Relaxed)
     }
 
     /// Returns the most that requests and buffers have held since the last call, in bytes.
@@ -181,10 +201,47 @@ pub struct MemoryClient {
     id: ClientId,
     stream_buffers: Arc<BufferAccount>,
     call_buffers: Arc<BufferAccount>,
+    response_buffers: Arc<BufferAccount>,
     read_ahead_buffers: Arc<BufferAccount>,
+    /// The connection that uses the account through this value, and the original, which keeps the account open.
+    connection: Option<(Arc<ConnectionProgress>, Arc<Self>)>,
 }
 
 impl MemoryClient {
+    /// Returns the same account, such that its requests count as those of one connection.
+    #[must_use]
+    pub fn on_connection(self: &Arc<Self>, progress: &Arc<ConnectionProgress>) -> Arc<Self> {
+        progress.pool.get_or_init(|| Arc::clone(&self.pool));
+
+        Arc::new(Self {
+            pool: Arc::clone(&self.pool),
+            id: self.id,
+            stream_buffers: Arc::clone(&self.stream_buffers),
+            call_buffers: Arc::clone(&self.call_buffers),
+            response_buffers: Arc::clone(&self.response_buffers),
+            read_ahead_buffers: Arc::clone(&self.read_ahead_buffers),
+            connection: Some((Arc::clone(progress), Arc::clone(self))),
+        })
+    }
+
+    fn progress(&self) -> Option<&Arc<ConnectionProgress>> {
+        self.connection.as_ref().map(|(progress, _)| progress)
+    }
+
+    /// Records that the member waits for the connection's client to send or to read a message.
+    #[must_use]
+    pub fn begin_transfer(&self) -> Transfer {
+        (self.progress()).map_or(Transfer(None), ConnectionProgress::begin_transfer)
+    }
+
+    /// Records that a call lacks memory because of the buffers of others, so that stalled connections give way.
+    pub fn record_buffer_wait(&self) {
+        if let Some(progress) = self.progress() {
+            progress.buffer_waits.fetch_add(1, Ordering::Relaxed);
+        }
+        self.pool.buffer_waits.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Returns the account for responses of streams that the client has not read.
     #[must_use]
     pub const fn stream_buffers(&self) -> &Arc<BufferAccount> {
@@ -195,6 +252,13 @@ impl MemoryClient {
     #[must_use]
     pub const fn call_buffers(&self) -> &Arc<BufferAccount> {
         &self.call_buffers
+    }
+
+    /// Returns the account for small responses that it has not read. It has a share of its own, so that calls which wait for
+    /// room for their responses cannot take that room.
+    #[must_use]
+    pub const fn response_buffers(&self) -> &Arc<BufferAccount> {
+        &self.response_buffers
     }
 
     /// Returns the account for requests that wait on its streams. It has a share of its own, because a stream without room
@@ -246,7 +310,9 @@ impl MemoryClient {
 
 impl Drop for MemoryClient {
     fn drop(&mut self) {
-        self.pool.state.lock().ledger.remove_client(self.id);
+        if self.connection.is_none() {
+            self.pool.state.lock().ledger.remove_client(self.id);
+        }
     }
 }
 
@@ -349,22 +415,13 @@ impl MemoryReservation {
         self.client.pool.state.lock().ledger.request_bytes_max()
     }
 
-    /// Returns `true` if the message for which this memory is reserved must be abandoned. That is the case if its
-    /// transfer has stalled while other requests wait for memory, or if keys and leases have grown so much that the
-    /// pool is overcommitted.
-    #[must_use]
-    pub fn must_give_way(&self, is_stalled: bool) -> bool {
-        let ledger = &self.client.pool.state.lock().ledger;
-        let is_needed = is_stalled && ledger.is_in_demand(self.client.id);
-        self.number.is_some() && (is_needed || ledger.is_overdrawn())
-    }
-
     fn claim(&mut self) -> ClaimId {
         ClaimId {
             number: *self
                 .number
                 .get_or_insert_with(|| self.client.pool.next_id()),
             client: self.client.id,
+            connection: (self.client.progress()).map_or(ConnectionId::default(), |own| own.id),
         }
     }
 
@@ -389,8 +446,8 @@ impl MemoryReservation {
     ///
     /// # Errors
     /// Returns `ResponseTooLarge` if the size would not be granted even without other requests and buffers. Returns
-    /// `MemoryLimit` if buffers or new long-lived memory have taken its room, if the queue of waiting requests stops
-    /// advancing, or if an earlier request needs the memory that this one already holds.
+    /// `MemoryLimit` if buffers or new long-lived memory have taken its room, if neither the queue nor a message of its
+    /// own connection advances, or if an earlier request needs the memory that this one already holds.
     pub async fn grow(&mut self, bytes: usize) -> Result<(), Error> {
         if self.try_grow(bytes) {
             return Ok(());
@@ -418,17 +475,24 @@ impl MemoryReservation {
         })?;
 
         let waiting = Waiting(self);
-        let pool = &waiting.0.client.pool;
-        let served_in_order = || pool.state.lock().ledger.served_in_order();
+        let client = &waiting.0.client;
+        let steps = || {
+            let own_parts = (client.progress()).map(|own| own.parts.load(Ordering::Relaxed));
+            (client.pool.state.lock().ledger.served_in_order(), own_parts)
+        };
         let outcome = loop {
-            let served_before = served_in_order();
-            match timeout(pool.timeout, &mut outcome).await {
+            let steps_before = steps();
+            match timeout(client.pool.timeout, &mut outcome).await {
                 Ok(Ok(outcome)) => break outcome,
-                Err(_) if served_in_order() > served_before => {}
+                Err(_) if steps() != steps_before => {}
                 _ => return Err(Error::MemoryLimit),
             }
         };
 
+        if outcome.is_err() && total_bytes > waiting.0.ceiling_bytes() {
+            // Buffers have taken its room, which a retry can get once they have given way.
+            client.record_buffer_wait();
+        }
         outcome?;
 
         waiting.0.bytes = total_bytes;
@@ -533,7 +597,7 @@ mod tests {
         let (mut canceled, mut served) = (Box::pin(reserve(3)), Box::pin(reserve(3)));
         assert!(canceled.as_mut().now_or_never().is_none());
         assert!(served.as_mut().now_or_never().is_none());
-        assert!(held.must_give_way(true) && !held.must_give_way(false));
+        assert_eq!(pool.waiting_requests(), 2);
 
         drop((held, canceled));
         drop(served.await.expect("memory was released"));

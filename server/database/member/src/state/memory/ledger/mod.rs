@@ -12,6 +12,7 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_core::Error;
@@ -24,11 +25,16 @@ const WAITING_MAX: usize = 4096;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ClientId(pub(super) u64);
 
+/// The default stands for no connection, as for the member's own work.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ConnectionId(pub(super) u64);
+
 /// The memory of one request. A later request has a higher number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ClaimId {
     pub(super) number: u64,
     pub(super) client: ClientId,
+    pub(super) connection: ConnectionId,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -115,6 +121,8 @@ pub(super) struct Ledger {
     overdraft_bytes: usize,
     claims: BTreeMap<ClaimId, Claim>,
     accounts: BTreeMap<ClientId, Account>,
+    /// What the requests of each connection hold, in bytes. One to the console can serve several users.
+    connections: BTreeMap<(ConnectionId, ClientId), usize>,
     /// Waiting requests by round.
     line: BTreeMap<(u64, ClaimId), Waiter>,
     blocked: Blocked,
@@ -184,9 +192,18 @@ impl Ledger {
         self.held_bytes.saturating_add(bytes) <= self.room_bytes()
     }
 
-    /// Returns `true` if a waiting request could use the memory of this client's requests.
-    pub(super) fn is_in_demand(&self, client: ClientId) -> bool {
-        self.blocked.concerns(client)
+    /// Returns `true` if a request of another connection waits for memory that this one holds, or if stored memory needs it.
+    pub(super) fn is_awaited(&self, connection: ConnectionId) -> bool {
+        let own = (connection, ClientId(0))..=(connection, ClientId(u64::MAX));
+        self.connections.range(own).any(|(&(_, client), _)| {
+            let mut others = (self.line.keys()).filter(|(_, id)| id.connection != connection);
+            self.is_overdrawn() || others.any(|(_, id)| self.blocked.on_room || id.client == client)
+        })
+    }
+
+    /// Returns the number of requests in line.
+    pub(super) fn waiting(&self) -> usize {
+        self.line.len()
     }
 
     /// Returns `true` if stored memory, which cannot be rejected, has grown far into what requests hold.
@@ -251,6 +268,9 @@ impl Ledger {
         let claim = self.claims.entry(id).or_default();
         claim.held_bytes += bytes;
         self.accounts.entry(id.client).or_default().held_bytes += bytes;
+        if bytes > 0 {
+            *(self.connections.entry((id.connection, id.client))).or_default() += bytes;
+        }
         self.held_bytes += bytes;
         self.peak_held_bytes = self.peak_held_bytes.max(self.held_bytes);
         if is_overtaking {
@@ -326,6 +346,12 @@ impl Ledger {
         claim.held_bytes -= bytes;
         self.accounts.entry(id.client).or_default().held_bytes -= bytes;
         self.held_bytes -= bytes;
+        if let Entry::Occupied(mut held) = self.connections.entry((id.connection, id.client)) {
+            *held.get_mut() -= bytes;
+            if *held.get() == 0 {
+                held.remove();
+            }
+        }
 
         let overtaking_bytes = claim.overtaking_bytes.saturating_sub(claim.held_bytes);
         claim.overtaking_bytes -= overtaking_bytes;

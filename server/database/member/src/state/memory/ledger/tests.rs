@@ -35,6 +35,7 @@ impl Model {
         let id = ClaimId {
             number: self.last_number,
             client: ClientId(client as u64),
+            connection: ConnectionId::default(),
         };
         self.grow(id, bytes);
         id
@@ -203,10 +204,12 @@ fn requests_give_way_to_stored_memory() {
     let [first, second] = [1, 2].map(|number| ClaimId {
         number,
         client: ClientId(number),
+        connection: ConnectionId(number),
     });
     assert!(ledger.try_hold(first, CEILING));
 
     ledger.set_stored(2 * CAPACITY);
+    assert!(ledger.is_awaited(first.connection) && !ledger.is_awaited(second.connection));
     assert!(ledger.is_overdrawn() && !ledger.try_hold(second, 700));
 
     ledger.release_to(first, 0);

@@ -1,0 +1,400 @@
+//! Progress of a connection, and the one rule for slow clients.
+//!
+//! A slow client is slowed down, not failed. Its connection is ended only if it moves less than 64 KiB in 5 s while the
+//! member waits for it, and another connection waits for memory that it holds.
+
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use futures_util::task::AtomicWaker;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Instant, Sleep, sleep};
+
+use super::ledger::ConnectionId;
+use super::pool::MemoryPool;
+
+/// Interval at which a connection with a transfer is checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A connection is stalled if it has moved fewer bytes, in both directions together, in this many checks. They are counted
+/// instead of the time, so that a pause of the member itself stalls no client.
+const STALL_CHECKS: u32 = 5;
+const STALL_BYTES: u64 = 64 * 1024;
+
+/// Reason for which a connection was ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "client moved less than 64 KiB in 5 s while others waited for its memory: check its link, or raise memory-limit"
+)]
+pub struct Stalled;
+
+/// What one connection moves, and whether the member is waiting for it.
+#[derive(Debug)]
+pub struct ConnectionProgress {
+    pub(super) id: ConnectionId,
+    /// Set once the connection has an account.
+    pub(super) pool: OnceLock<Arc<MemoryPool>>,
+    /// Number of times that it has lacked buffers which others hold.
+    pub(super) buffer_waits: AtomicU64,
+    /// Number of parts of large messages that it has transferred.
+    pub(super) parts: AtomicU64,
+    moved_bytes: AtomicU64,
+    transfers: AtomicUsize,
+    /// Number of times that its last transfer has ended.
+    idle_count: AtomicU64,
+    /// True while [`Self::supervise`] is being polled, and will notice a new transfer by itself.
+    is_polled: AtomicBool,
+    supervisor: AtomicWaker,
+}
+
+/// A message that waits for its client, to be sent or to be read. Ends on drop.
+#[derive(Debug)]
+pub struct Transfer(pub(super) Option<Arc<ConnectionProgress>>);
+
+impl Transfer {
+    /// Records that a part of the message has moved. Requests that wait behind it on its connection then keep waiting.
+    pub fn advance(&self) {
+        if let Some(progress) = &self.0 {
+            progress.parts.fetch_add(1, Relaxed);
+        }
+    }
+}
+
+impl Drop for Transfer {
+    fn drop(&mut self) {
+        if let Some(progress) = &self.0
+            && progress.transfers.fetch_sub(1, SeqCst) == 1
+        {
+            progress.idle_count.fetch_add(1, Relaxed);
+        }
+    }
+}
+
+/// State of a connection when it last made progress.
+struct Mark {
+    moved_bytes: u64,
+    idle_count: u64,
+}
+
+/// Checks of a connection that has transfers.
+struct Checks {
+    timer: Pin<Box<Sleep>>,
+    mark: Mark,
+    since_mark: u32,
+    /// Buffer waits of other connections at the previous check.
+    other_waits: u64,
+}
+
+impl ConnectionProgress {
+    /// Starts a connection.
+    #[must_use]
+    pub fn new() -> Arc<Self> {
+        static LAST_ID: AtomicU64 = AtomicU64::new(0);
+
+        Arc::new(Self {
+            id: ConnectionId(LAST_ID.fetch_add(1, Relaxed) + 1),
+            pool: OnceLock::new(),
+            buffer_waits: AtomicU64::new(0),
+            parts: AtomicU64::new(0),
+            moved_bytes: AtomicU64::new(0),
+            transfers: AtomicUsize::new(0),
+            idle_count: AtomicU64::new(0),
+            is_polled: AtomicBool::new(false),
+            supervisor: AtomicWaker::new(),
+        })
+    }
+
+    /// Returns the connection's socket, such that its bytes count as progress.
+    pub fn track<S>(self: &Arc<Self>, socket: S) -> TrackedSocket<S> {
+        TrackedSocket {
+            socket,
+            progress: Arc::clone(self),
+        }
+    }
+
+    pub(super) fn begin_transfer(self: &Arc<Self>) -> Transfer {
+        if self.transfers.fetch_add(1, SeqCst) == 0 && !self.is_polled.load(SeqCst) {
+            self.supervisor.wake();
+        }
+        Transfer(Some(Arc::clone(self)))
+    }
+
+    /// Runs the future that serves the connection. `holds_buffers` says whether its small calls are charged to its client.
+    ///
+    /// # Errors
+    /// Returns an error if the connection must give way. Close it then, without a GOAWAY or a reset of its streams: only
+    /// after that do all clients resume their watches, and take the outcome of their writes for unknown.
+    pub async fn supervise<T>(
+        &self,
+        mut serving: Pin<&mut impl Future<Output = T>>,
+        holds_buffers: impl Fn() -> bool,
+    ) -> Result<T, Stalled> {
+        let mut checks = None;
+
+        poll_fn(|task| {
+            self.supervisor.register(task.waker());
+            self.is_polled.store(true, Relaxed);
+            let polled = serving.as_mut().poll(task);
+            self.is_polled.store(false, SeqCst);
+            if polled.is_ready() {
+                return polled.map(Ok);
+            }
+
+            self.poll_stalled(&mut checks, &holds_buffers, task)
+                .map(Err)
+        })
+        .await
+    }
+
+    /// Ready once the connection must give way. A connection without transfers has no timer.
+    fn poll_stalled(
+        &self,
+        checks: &mut Option<Checks>,
+        holds_buffers: impl Fn() -> bool,
+        task: &mut Context<'_>,
+    ) -> Poll<Stalled> {
+        loop {
+            if let Some(checks) = checks {
+                ready!(checks.timer.as_mut().poll(task));
+            }
+            let has_transfers = self.transfers.load(SeqCst) > 0;
+            let Some(pool) = self.pool.get().filter(|_| has_transfers) else {
+                *checks = None;
+                return Poll::Pending;
+            };
+
+            let now = Mark {
+                moved_bytes: self.moved_bytes.load(Relaxed),
+                idle_count: self.idle_count.load(Relaxed),
+            };
+            let own_waits = self.buffer_waits.load(Relaxed);
+            let other_waits = pool.buffer_waits().saturating_sub(own_waits);
+            let Some(checks) = checks else {
+                *checks = Some(Checks {
+                    timer: Box::pin(sleep(CHECK_INTERVAL)),
+                    mark: now,
+                    since_mark: 0,
+                    other_waits,
+                });
+                continue;
+            };
+
+            checks.timer.as_mut().reset(Instant::now() + CHECK_INTERVAL);
+            checks.since_mark += 1;
+            let lacks_buffers =
+                std::mem::replace(&mut checks.other_waits, other_waits) < other_waits;
+            if now.idle_count != checks.mark.idle_count
+                || now.moved_bytes - checks.mark.moved_bytes >= STALL_BYTES
+            {
+                (checks.mark, checks.since_mark) = (now, 0);
+            } else if checks.since_mark >= STALL_CHECKS
+                && (lacks_buffers && holds_buffers() || pool.is_awaited(self.id))
+            {
+                return Poll::Ready(Stalled);
+            }
+        }
+    }
+}
+
+/// Socket whose bytes count as the progress of its connection.
+#[derive(Debug)]
+pub struct TrackedSocket<S> {
+    socket: S,
+    progress: Arc<ConnectionProgress>,
+}
+
+impl<S> TrackedSocket<S> {
+    fn count(&self, bytes: usize) -> usize {
+        self.progress.moved_bytes.fetch_add(bytes as u64, Relaxed);
+        bytes
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for TrackedSocket<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        task: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.socket).poll_read(task, buffer))?;
+        self.count(buffer.filled().len() - before);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for TrackedSocket<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        task: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.socket).poll_write(task, bytes);
+        written.map_ok(|bytes| self.count(bytes))
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        task: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.socket).poll_write_vectored(task, parts);
+        written.map_ok(|bytes| self.count(bytes))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.socket.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_flush(task)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(task)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+    use std::pin::pin;
+
+    use kvorum_core::Error;
+    use tokio::io::{AsyncWriteExt as _, sink};
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::state::memory::pool::MemoryClient;
+
+    const MIB: usize = 1 << 20;
+    const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
+    const STALL_PERIOD: Duration = Duration::from_secs(5);
+    const LONG: Duration = Duration::from_secs(600);
+
+    /// A connection with an account in a pool of 8 MiB.
+    struct Connection {
+        user: Arc<MemoryClient>,
+        memory: Arc<MemoryClient>,
+        progress: Arc<ConnectionProgress>,
+    }
+
+    impl Connection {
+        fn new() -> Self {
+            Self::of(MemoryPool::new(8 * MIB, 0, WAIT_TIMEOUT, drop).client())
+        }
+
+        fn of(user: Arc<MemoryClient>) -> Self {
+            let progress = ConnectionProgress::new();
+            Self {
+                memory: user.on_connection(&progress),
+                user,
+                progress,
+            }
+        }
+
+        fn of_other_user(&self) -> Self {
+            Self::of(self.progress.pool.get().expect("it has a pool").client())
+        }
+
+        /// Waits for most of the pool.
+        async fn list(&self) -> Result<(), Error> {
+            let reserved = Arc::clone(&self.memory).reserve_exact(6 * MIB).await;
+            reserved.map(drop)
+        }
+
+        /// Holds most of the pool for a response of which the client reads this much in each second, for `LONG`.
+        async fn send(&self, bytes_per_second: usize) -> Result<(), Stalled> {
+            let serving = async {
+                let _held = Arc::clone(&self.memory).reserve_exact(6 * MIB).await;
+                let transfer = self.memory.begin_transfer();
+                let mut socket = self.progress.track(sink());
+                for _ in 0..LONG.as_secs() {
+                    sleep(Duration::from_secs(1)).await;
+                    let written = socket.write_all(&vec![0; bytes_per_second]).await;
+                    written.expect("a sink");
+                    if bytes_per_second > 0 {
+                        transfer.advance();
+                    }
+                }
+            };
+            self.progress.supervise(pin!(serving), || false).await
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_connection_stays_while_none_waits() {
+        assert_eq!(Connection::new().send(0).await, Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_connection_gives_way_to_another_of_any_user() {
+        let stalled = Connection::new();
+        let sibling = Connection::of(Arc::clone(&stalled.user));
+
+        for waiting in [sibling, stalled.of_other_user()] {
+            let started = Instant::now();
+            let outcomes = tokio::join!(biased; stalled.send(10_000), waiting.list());
+            assert_eq!(outcomes, (Err(Stalled), Ok(())));
+            assert_eq!(started.elapsed(), STALL_PERIOD);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_connection_stays_while_another_waits() {
+        let slow = Connection::new();
+        let waiting = slow.of_other_user();
+        let outcomes = tokio::join!(biased; slow.send(17_000), waiting.list());
+        assert_eq!(outcomes, (Ok(()), Err(Error::MemoryLimit)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn call_waits_for_its_own_connection_as_long_as_that_moves() {
+        let own = Connection::new();
+        let outcomes = tokio::join!(biased; own.send(100), own.list());
+        assert_eq!(outcomes, (Ok(()), Ok(())));
+
+        // The client may be waiting for the second call before it reads the first.
+        let outcomes = tokio::join!(biased; own.send(0), own.list());
+        assert_eq!(outcomes, (Ok(()), Err(Error::MemoryLimit)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn connection_that_waits_for_the_member_is_not_stalled() {
+        let writing = Connection::new();
+        let waiting = writing.of_other_user();
+        let serving = pin!(async {
+            let _held = Arc::clone(&writing.memory).reserve_exact(6 * MIB).await;
+            sleep(LONG).await;
+        });
+
+        let supervised = writing.progress.supervise(serving, || true);
+        assert_eq!(tokio::join!(biased; supervised, waiting.list()).0, Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn buffers_give_way_only_to_other_connections() {
+        let stalled = Connection::new();
+        let other = stalled.of_other_user();
+        let _transfer = stalled.memory.begin_transfer();
+
+        for (waiting, holds_buffers, is_ended) in [
+            (&stalled, true, false),
+            (&other, false, false),
+            (&other, true, true),
+        ] {
+            let serving = pin!(async {
+                sleep(2 * STALL_PERIOD).await;
+                waiting.memory.record_buffer_wait();
+                pending::<()>().await;
+            });
+            let supervised = stalled.progress.supervise(serving, || holds_buffers);
+            assert_eq!(timeout(LONG, supervised).await.is_ok(), is_ended);
+        }
+    }
+}
