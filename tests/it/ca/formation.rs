@@ -260,6 +260,42 @@ fn second_restored_cluster_is_fenced() {
 
 #[test]
 #[ignore = "slow tier: long"]
+fn restore_serves_alone_unless_it_finds_another_cluster() {
+    let dir = TestDir::new("formation-alone");
+    let mut old = Member::with_ca(&dir, "old").started();
+    old.wait_for_ca();
+    let snapshot = dir.path().join("snapshot.db").display().to_string();
+    old.run_ok(&["snapshot", "save", &snapshot]);
+    old.kill();
+
+    let mut hosts = ["a", "b", "c"].map(|name| new_host(&dir, name));
+    for host in &hosts {
+        configure(host, &hosts, "/", "");
+    }
+    let restore = |host: &Member| {
+        let arguments = ["restore", "--original-is-gone", "--from", &snapshot];
+        let mut restore = host.cli_with_settings(&arguments);
+        succeeded(&output(restore.arg("--pki-dir").arg(old.pki("")))).expect("restores");
+    };
+
+    restore(&hosts[0]);
+    hosts[0].start();
+    until(|| as_shop(&hosts[0], &["put", "/order", "first"]));
+    hosts[0].restart();
+
+    restore(&hosts[1]);
+    hosts[1].spawn();
+    wait_status(&hosts[1], &["while another cluster runs on a."]);
+    assert!(!hosts[1].log().contains("ready to serve"));
+    assert!(until(|| as_shop(&hosts[0], &["get", "/order"])).contains("first"));
+
+    // The wait ends with its cause.
+    wipe(&mut hosts[0]);
+    until(|| as_shop(&hosts[1], &["put", "/order", "second"]));
+}
+
+#[test]
+#[ignore = "slow tier: long"]
 fn host_of_an_earlier_recovery_does_not_stop_the_restored_cluster() {
     let dir = TestDir::new("formation-second-loss");
     let mut hosts = ["a", "b", "c"].map(|name| new_host(&dir, name));
@@ -430,8 +466,8 @@ fn site_that_lost_all_data_waits_for_a_restore_or_a_request() {
         hosts[1].cli_with_settings(&["restore", &keys.recovery_flag(), "--original-is-gone"]);
     succeeded(&output(&mut restore)).expect("the waiting host is empty");
 
-    // Alone, it must not serve: the other host may have been restored too.
-    wait_status(&hosts[1], &["Cluster is forming"]);
+    // It serves alone.
+    assert!(until(|| as_shop(&hosts[1], &["get", "/order"])).contains("kept"));
     hosts[0].spawn();
     for host in &hosts {
         assert!(until(|| as_shop(host, &["get", "/order"])).contains("kept"));

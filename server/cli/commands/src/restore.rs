@@ -194,7 +194,11 @@ impl RestoreArgs {
                 .declared_hosts()
                 .is_some_and(|hosts| hosts.majority() > 1)
             {
-                text += "note: the cluster serves clients once a majority of the declared hosts have joined it\n";
+                text += if is_drill {
+                    "note: a drill serves clients once a majority of the declared hosts have joined it\n"
+                } else {
+                    "note: the cluster serves clients unless it finds another cluster on a declared host\n"
+                };
             }
             if !has_target {
                 text += "note: the old hosts had backup-target in their own configuration, which backups do not contain; \

@@ -40,6 +40,7 @@ pub use auth::identity::{CallerIdentity, Credential};
 pub use auth::permissions::ReadPermit;
 pub use auth::request_credentials::Admission;
 pub use cluster::address_change::{AddressUpdates, RelocateError};
+pub use cluster::membership::FOUNDERS_WAIVED_RECORD;
 pub use cluster::membership::{AddedMember, MembershipError, Replacement};
 pub use cluster::online::Offline;
 pub use cluster::planned_identity::{PlannedIdentity, planned_identity};

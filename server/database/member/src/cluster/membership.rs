@@ -16,7 +16,9 @@ use kvorum_proto::kvorumpb::{MemberChange, MemberOp, MemberUpdate, NewMember, co
 use crate::auth::request_credentials::Admission;
 use crate::handle::{ClusterHandle, MemberHandle};
 use crate::identity::added_member_id;
+use crate::record::Record;
 use crate::state::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
+use crate::state::replicated::FOUNDERS_WAIVED;
 
 /// Error from a membership change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -60,6 +62,9 @@ pub struct Replacement {
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum length of a URL in an error message.
 const URL_CHARS_MAX: usize = 64;
+
+/// Once this is written, a new cluster serves clients with the voters that it has.
+pub const FOUNDERS_WAIVED_RECORD: Record<bool> = Record::text(FOUNDERS_WAIVED);
 
 pub(super) const fn op(op: Op) -> MemberOp {
     MemberOp { op: Some(op) }

@@ -25,6 +25,7 @@ use crate::runtime::output_dispatcher::{ApplyMetricsObserver, OutputDispatcher};
 use crate::runtime::peer_bridge;
 use crate::state::MemberState;
 use crate::state::inputs::{LogInput, ReplicaInput, StoreInput};
+use crate::state::replicated::awaited_founders;
 
 /// Size of the log entries kept in memory for peers that are slightly behind, in bytes.
 pub(crate) const TAIL_BYTES: usize = 4 << 20;
@@ -642,7 +643,7 @@ impl ReplicaThread {
         // As in etcd, a member is not ready until its name appears in the member list.
         let is_ready = replica.has_caught_up()
             && machine.cluster_version().is_some()
-            && members.awaited_founders().is_none()
+            && awaited_founders(machine).is_none()
             && own.is_some_and(|own| !own.name.is_empty())
             && !awaits_promotion;
         if is_ready {

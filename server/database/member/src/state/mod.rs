@@ -15,7 +15,7 @@ pub(crate) mod memory;
 pub(crate) mod planned_removal;
 mod published;
 pub(crate) mod replica_channel;
-mod replicated;
+pub(crate) mod replicated;
 mod request_queue;
 mod run_state;
 pub(crate) mod settings;

@@ -11,6 +11,15 @@ use kvorum_host::rw_lock::RwLock;
 use kvorum_proto::etcdserverpb as pb;
 use tokio::sync::watch;
 
+/// Name of the record by which a restored cluster stops waiting for a majority of the declared hosts. No restore copies it.
+pub(crate) const FOUNDERS_WAIVED: &str = "founders-waived";
+
+/// Returns the number of voters that a new cluster must still reach before it serves clients.
+pub(crate) fn awaited_founders(machine: &StateMachine) -> Option<u8> {
+    let awaited = machine.members().awaited_founders();
+    awaited.filter(|_| machine.console().record(FOUNDERS_WAIVED).is_none())
+}
+
 /// Rarely read parts of the replicated state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReplicatedView {
@@ -54,7 +63,7 @@ impl ReplicatedState {
             removed: machine.members().removed().clone(),
             arbiters: machine.members().arbiters().clone(),
             pending_promotions: machine.members().pending_promotions().collect(),
-            awaited_founders: machine.members().awaited_founders(),
+            awaited_founders: awaited_founders(machine),
             alarms: machine.alarms().list(0),
             cluster_version: machine.cluster_version().map(str::to_owned),
             feature_level: machine.feature_level(),

@@ -90,6 +90,10 @@ pub(super) fn restore_site(
                 &state.console,
                 site.is_drill,
             ));
+        } else if site.founders > 1 {
+            // With a new CA, it can reach no former member. The record still tells it from a new cluster, which never serves alone.
+            let console = ConsoleStore::default();
+            writes.extend(former_cluster_writes(Vec::new(), &console, site.is_drill));
         }
 
         let mut settings = settings(state, site, cluster_key.as_ref())?;

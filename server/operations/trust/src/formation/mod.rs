@@ -1,9 +1,11 @@
 //! Carries out the decisions of [`kvorum_core::formation`]: `waiting_host` and `old_files` on a host without a member, and `join_server`,
-//! `absent_host`, `split_brain` and `former_members` on a member.
+//! `absent_host`, `split_brain`, `lone_restore` and `former_members` on a member.
 
 mod absent_host;
 mod former_members;
+mod host_queries;
 mod join_server;
+mod lone_restore;
 mod old_files;
 mod own_state;
 mod split_brain;

@@ -1,5 +1,8 @@
 //! What this member reports to the hosts that may run another cluster, or none.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use kvorum_core::MemberId;
 use kvorum_member::{MemberHandle, Record, RecordError};
 use kvorum_proto::kvorumpb::{FormerCluster, MemberHost, ServedPeriod};
@@ -14,11 +17,26 @@ pub const FORMER_CLUSTER_RECORD: Record<FormerCluster> = Record::protobuf("forme
 #[derive(Clone)]
 pub(crate) struct OwnState {
     pub(super) handle: MemberHandle,
+    /// ID of the later restore that the last round has found; 0 for none.
+    yields_to: Arc<AtomicU64>,
 }
 
 impl OwnState {
-    pub(crate) const fn new(handle: MemberHandle) -> Self {
-        Self { handle }
+    pub(crate) fn new(handle: MemberHandle) -> Self {
+        Self {
+            handle,
+            yields_to: Arc::default(),
+        }
+    }
+
+    pub(super) fn set_yields_to(&self, cluster_id: Option<u64>) {
+        self.yields_to
+            .store(cluster_id.unwrap_or(0), Ordering::SeqCst);
+    }
+
+    /// Returns `true` if a restore has created this cluster, and it still waits for the declared hosts.
+    pub(super) fn is_forming_after_restore(&self) -> bool {
+        self.handle.cluster().awaited_founders().is_some() && self.recorded().is_some()
     }
 
     /// Returns this member's response to a query.
@@ -61,6 +79,7 @@ impl OwnState {
             replaced_unix_ms: replaced.unwrap_or(0),
             served: served.collect(),
             ca_created_unix_ms: created.map_or(0, Timestamp::unsigned_ms),
+            yields_to_cluster_id: self.yields_to.load(Ordering::SeqCst),
         }
     }
 

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::MemberId;
 use kvorum_core::formation::{
@@ -12,15 +11,17 @@ use kvorum_core::formation::{
 use kvorum_member::duty::{Duty, Failure, Needs};
 use kvorum_member::{ExitReason, MemberHandle, fence};
 use kvorum_peer::FormationOptions;
-use kvorum_proto::kvorumpb::{FormationRequest, MemberHost};
 use kvorum_telemetry::Condition;
 
+use super::host_queries::query_hosts;
+use super::lone_restore;
 use super::own_state::OwnState;
-use super::waiting_host::query;
 use crate::handle::MemberCa as _;
 
 /// Number of consecutive rounds after which rejected certificates are more than a peer that is catching up.
 const UNTRUSTED_ROUNDS_MIN: u32 = 3;
+/// Interval while a restored cluster serves no clients.
+const RESTORED_INTERVAL: Duration = Duration::from_secs(1);
 const DISPLACED: Condition = Condition::new(
     CheckName::DataLoss,
     CheckSeverity::Critical,
@@ -52,6 +53,8 @@ impl Duty for SplitBrainWatch {
     const PAUSES_FIRST: bool = true;
 
     async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        let waived = lone_restore::run_round(&self.own).await;
+
         let peers = member.peers();
         let is_untrusted = peers.iter().all(|peer| !peer.is_connected)
             && peers.iter().any(|peer| peer.is_untrusted);
@@ -65,7 +68,15 @@ impl Duty for SplitBrainWatch {
         if let Some(reason) = give_way(&self.own, stays_untrusted).await {
             member.stop_with(reason);
         }
-        Ok(())
+        Ok(waived?)
+    }
+
+    fn interval(&self) -> Duration {
+        if self.own.is_forming_after_restore() {
+            RESTORED_INTERVAL
+        } else {
+            Self::INTERVAL
+        }
     }
 }
 
@@ -159,34 +170,6 @@ fn is_declared_site(handle: &MemberHandle, options: &FormationOptions) -> bool {
 
     let secret = options.secret_id();
     has_listed_address && secret.is_some_and(|id| handle.ca_state().knows_secret(&id))
-}
-
-/// Returns the state of each host. Those named in `skipped` are taken to have the same as this one.
-async fn query_hosts(
-    handle: &MemberHandle,
-    hosts: &HostList,
-    own: &MemberHost,
-    skipped: &[&str],
-) -> Vec<HostState> {
-    let name = &handle.identity().name;
-
-    let mut queries = Vec::new();
-    for host in hosts.iter() {
-        let is_own = host.name == *name || skipped.contains(&host.name.as_str());
-        let request = FormationRequest {
-            name: name.clone(),
-            member_id: handle.identity().member_id.0,
-            ..FormationRequest::default()
-        };
-        queries.push(async move {
-            if is_own {
-                HostState::Member(own.clone())
-            } else {
-                query(handle.transport(), request, host).await
-            }
-        });
-    }
-    join_all(queries).await
 }
 
 /// Tells the transport which hosts have another bootstrap secret, so that the status of their members names that cause.
