@@ -14,4 +14,5 @@ mod route_walk;
 mod slow_watchers;
 mod small_cluster;
 mod unauthenticated;
+mod unequal_members;
 mod unread_responses;

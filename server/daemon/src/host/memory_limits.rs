@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use kvorum_member::INDEX_BYTES_MIN;
 use rustix::process::{Resource, getrlimit};
 
 const MIB: u64 = 1 << 20;
@@ -81,7 +82,7 @@ fn to_usize(bytes: u64) -> usize {
 /// Returns the size of the key index at which puts are rejected. The index must fit twice: tombstones can almost double it,
 /// and a snapshot's index is built beside the old one.
 fn index_bytes_max(limit_bytes: u64) -> usize {
-    to_usize((limit_bytes.saturating_sub(BASE_BYTES) / 8 * 3).max(4 * MIB))
+    to_usize(limit_bytes.saturating_sub(BASE_BYTES) / 8 * 3).max(INDEX_BYTES_MIN)
 }
 
 /// Returns the size to which the read cache may grow. Other processes need the host's memory too, so unless a lower limit

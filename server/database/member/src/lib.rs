@@ -90,6 +90,7 @@ pub use snapshot::site_state::{
 pub use start_error::{BootstrapError, StartError};
 pub use state::auth::password_hasher::PasswordError;
 pub use state::console_query::ConsoleQuery;
+pub use state::memory::index_limits::INDEX_BYTES_MIN;
 pub use state::memory::pool::{
     MemoryClient, MemoryPool, MemoryReservation, REPLY_FREE_BYTES, StandingMemory,
 };

@@ -172,5 +172,6 @@ fn context(id: MemberId, connected: &BTreeSet<MemberId>) -> ReconfigContext {
         stable: connected.clone(),
         connected: connected.clone(),
         matched: connected.iter().map(|id| (*id, Index(0))).collect(),
+        promotable: None,
     }
 }

@@ -25,6 +25,8 @@ pub struct ReconfigContext {
     pub connected: BTreeSet<MemberId>,
     /// On the leader: index of the last entry that each member, including the leader, is known to have.
     pub matched: BTreeMap<MemberId, Index>,
+    /// Members that have the memory for a promotion; `None` if any member has.
+    pub promotable: Option<BTreeSet<MemberId>>,
 }
 
 /// Fraction of the leader's log that a learner must have to be promoted, in tenths.
@@ -173,6 +175,16 @@ impl ReconfigContext {
         let matched = self.matched.get(&id).ok_or(Error::MemberNotFound)?;
         let own_index = self.matched.get(&self.id).map_or(0, |index| index.0);
         if matched.0.saturating_mul(10) < own_index.saturating_mul(READY_TENTHS) {
+            return Err(Error::LearnerNotReady);
+        }
+
+        let is_learner = members.get(id).is_some_and(|member| member.is_learner);
+        if is_learner
+            && self
+                .promotable
+                .as_ref()
+                .is_some_and(|ids| !ids.contains(&id))
+        {
             return Err(Error::LearnerNotReady);
         }
 

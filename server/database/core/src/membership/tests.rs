@@ -69,6 +69,7 @@ fn leader_context(stable: &[u64]) -> ReconfigContext {
             .map(|id| (*id, Index(100)))
             .collect(),
         stable,
+        promotable: None,
     }
 }
 

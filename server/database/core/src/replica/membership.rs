@@ -1,6 +1,6 @@
 //! Membership: changes, published attributes, promotion of learners and the cluster version.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use kvorum_proto::kvorumpb::{
     Command, ElectionCause, MemberChange, PublishMember, SetClusterVersion, command::Op,
@@ -100,6 +100,8 @@ pub(super) struct MembershipController {
     builds: BTreeMap<MemberId, PeerBuild>,
     /// Changes that wait for the previous one, as Raft applies one at a time.
     pending_changes: VecDeque<PendingChange>,
+    /// As in [`ReconfigContext`].
+    promotable: Option<BTreeSet<MemberId>>,
 }
 
 impl MembershipController {
@@ -113,6 +115,7 @@ impl MembershipController {
             connectivity: PeerConnectivity::new(idle_timeout_ms),
             builds: BTreeMap::new(),
             pending_changes: VecDeque::new(),
+            promotable: None,
         }
     }
 
@@ -219,7 +222,13 @@ impl Replica {
             stable: m.connectivity.connected_for(now_ms, STABLE_CONNECTION_MS),
             connected: m.connectivity.connected_for(now_ms, 0),
             matched,
+            promotable: m.promotable.clone(),
         }
+    }
+
+    /// Limits promotions to the members that can hold the keys. With `None`, any member can.
+    pub fn set_promotable(&mut self, members: Option<BTreeSet<MemberId>>) {
+        self.membership.promotable = members;
     }
 
     /// Checks a membership change requested by a client of this member and forwards it to the leader.

@@ -99,6 +99,13 @@ impl ClusterHandle<'_> {
         view.pending_promotions.clone()
     }
 
+    /// Returns the members whose memory cannot hold the keys. Such a learner is not promoted.
+    #[must_use]
+    pub fn too_small_members(self) -> BTreeSet<MemberId> {
+        let ids = self.handle.shared.memory.too_small();
+        ids.into_iter().map(MemberId).collect()
+    }
+
     /// Adds a voter or a learner.
     ///
     /// # Errors

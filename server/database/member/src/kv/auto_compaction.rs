@@ -185,7 +185,7 @@ fn situation(handle: &MemberHandle) -> Situation {
         budget: has_budget.then_some(HISTORY_BUDGET),
         capacity: Usage {
             data_bytes,
-            index_bytes: handle.shared.options.index_bytes_max as u64,
+            index_bytes: handle.shared.memory.limiting_voter().1 as u64,
         },
     }
 }

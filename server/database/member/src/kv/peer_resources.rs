@@ -10,6 +10,7 @@ use kvorum_proto::kvorumpb::PeerResources;
 
 use crate::duty::{Duty, Failure, Needs};
 use crate::handle::MemberHandle;
+use crate::state::memory::index_limits::IndexReport;
 use crate::state::memory::usage::MemoryUsage;
 
 /// Limits writes to what the other members can store.
@@ -35,8 +36,23 @@ impl MemberHandle {
             let peer = peers.iter().find(|peer| peer.id == id)?;
             peer.resources.filter(|_| peer.is_connected)
         };
-        let ids = self.members().into_iter().map(|member| MemberId(member.id));
-        let others: Vec<_> = ids.filter(|id| *id != self.identity().member_id).collect();
+        let own_id = self.identity().member_id;
+        let members = self.members();
+        let ids = members.iter().map(|member| MemberId(member.id));
+        let others: Vec<_> = ids.filter(|id| *id != own_id).collect();
+
+        let index_reports = members.iter().map(|member| IndexReport {
+            id: member.id,
+            is_voter: !member.is_learner,
+            limit_bytes: match MemberId(member.id) {
+                id if id == own_id => Some(self.shared.options.index_bytes_max),
+                id => report(id).map(index_limit_bytes),
+            },
+        });
+        let (index_bytes, _) = self.shared.irreclaimable_stored();
+        self.shared
+            .memory
+            .set_index_reports(&Vec::from_iter(index_reports), index_bytes);
 
         let memory = others
             .iter()
@@ -47,6 +63,13 @@ impl MemberHandle {
             .iter()
             .filter_map(|id| Some((*id, report(*id)?.put_bytes)));
         self.set_peer_space(space.collect());
+    }
+}
+
+fn index_limit_bytes(report: PeerResources) -> usize {
+    match report.index_limit_bytes {
+        0 => memory_usage(report).capacity_bytes,
+        bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
     }
 }
 

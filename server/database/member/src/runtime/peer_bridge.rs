@@ -33,6 +33,7 @@ fn own_resources(shared: &MemberState) -> PeerResources {
         memory_capacity_bytes: memory.capacity_bytes as u64,
         memory_stored_bytes: memory.stored_bytes as u64,
         memory_standing_bytes: memory.standing_bytes as u64,
+        index_limit_bytes: shared.options.index_bytes_max as u64,
     }
 }
 

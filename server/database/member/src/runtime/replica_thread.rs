@@ -113,6 +113,7 @@ impl ReplicaThread {
                 self.shared.log.set_retention(self.replica.log_retention());
                 self.update_timeouts(now);
                 self.update_quota();
+                self.replica.set_promotable(self.shared.memory.promotable());
             }
 
             for input in inputs.drain(..) {

@@ -121,6 +121,7 @@ impl MemberState {
         run_id: u64,
     ) -> (Self, mpsc::UnboundedReceiver<ReplicaInput>) {
         let (replica, inputs) = mpsc::unbounded_channel();
+        let member_id = recovered.identity.member_id;
         let state = Self {
             identity: recovered.identity,
             run_id,
@@ -128,7 +129,7 @@ impl MemberState {
             clock: MonotonicClock::start(),
             peers,
             telemetry,
-            memory: MemberMemory::new(&options, &recovered.store),
+            memory: MemberMemory::new(member_id, &options, &recovered.store),
             shares: shares::Shares::default(),
             turns: turns::Turns::default(),
             store: recovered.store,
@@ -230,7 +231,7 @@ impl MemberState {
 
         let (index_bytes, _) = self.irreclaimable_stored();
         let checks = self.telemetry.local_checks();
-        self.memory.report_full_index(checks, index_bytes);
+        self.memory.report_full_index(checks, index_bytes, &members);
     }
 
     pub(crate) fn wall_clock(&self) -> &WallClock {

@@ -16,6 +16,8 @@ pub(super) struct ClusterInput<'a> {
     pub(super) elapsed: Duration,
     /// Learners that become voters once they have caught up.
     pub(super) pending_promotions: BTreeSet<MemberId>,
+    /// Members whose memory cannot hold the keys.
+    pub(super) too_small: BTreeSet<MemberId>,
     /// Snapshot transfers of this member. Without a member list, `reports` is empty.
     pub(super) own_transfers: Vec<TransferReport>,
     /// What this member observes while it has no data, or while no member reaches it.

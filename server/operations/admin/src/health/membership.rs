@@ -318,7 +318,7 @@ fn join(
 
     let is_failing =
         transfer_to(input, member).is_some_and(is_repeating) && running.advanced < JOIN_GRACE;
-    if stalled < JOIN_GRACE && !is_failing {
+    if stalled < JOIN_GRACE && !is_failing && !input.too_small.contains(&member.id) {
         let detail = format!("{subject} is joining, and has no vote until it has caught up.");
         return host_check(Advice, "Member joining", &subject, detail);
     }
@@ -332,6 +332,11 @@ fn join(
 
 /// Returns the observed reason why a learner has no vote, and what to do.
 fn explain_join(input: &ClusterInput<'_>, member: &MemberStatus) -> String {
+    if input.too_small.contains(&member.id) {
+        return "Its memory cannot hold the keys: give it more and raise its memory-limit, or delete keys and compact. \
+                The join then continues automatically."
+            .to_owned();
+    }
     if !input.pending_promotions.contains(&member.id) {
         let name = shell_quote(&member.name);
         return format!("It was added as a permanent learner: run `kvorum member promote {name}`.");

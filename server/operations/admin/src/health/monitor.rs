@@ -151,6 +151,7 @@ impl ClusterEvaluation {
             reports: &reports.members,
             elapsed: self.started.elapsed(),
             pending_promotions: handle.cluster().pending_promotions(),
+            too_small: handle.cluster().too_small_members(),
             own_transfers: declared_hosts::transfers(handle),
             wait: handle.cluster().describe_wait(),
             failing_writes: local_check(handle, CheckName::WritesFailing),

@@ -3,19 +3,20 @@
 //! Keys and leases cannot be rejected once they are committed, so the proposing member checks them against the pools of all
 //! members, as those last reported them. The state machine checks nothing, so members with different limits cannot diverge.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kvorum_admin_api::format;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
-use kvorum_core::Error;
+use kvorum_core::{Error, MemberId};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_telemetry::Telemetry;
 use kvorum_telemetry::{ClientOrigin, Condition, LocalChecks};
 use parking_lot::Mutex;
 
+use super::index_limits::{IndexLimits, IndexReport};
 use super::lease_keys::LeaseKeys;
 use super::pool::{MemoryClient, MemoryPool, StandingMemory};
 use super::usage::{MemoryUsage, Priority};
@@ -67,6 +68,13 @@ const INDEX_FULL: Condition = Condition::new(
 )
 .with_link("View storage", "/storage");
 
+const TOO_SMALL: Condition = Condition::new(
+    CheckName::MemoryLimit,
+    CheckSeverity::Critical,
+    "Too little memory for the keys",
+)
+.with_link("View storage", "/storage");
+
 /// Client that requests a lease.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeaseHolder<'a> {
@@ -88,11 +96,15 @@ pub(crate) struct MemberMemory {
     peers: Mutex<BTreeMap<u64, MemoryUsage>>,
     /// IDs of the peers that have not reported in the last round.
     silent: Mutex<Vec<u64>>,
+    own_id: u64,
+    /// Largest key index that this member can hold, in bytes.
+    own_index_bytes_max: usize,
+    index_limits: Mutex<IndexLimits>,
     index_bytes_max: AtomicUsize,
 }
 
 impl MemberMemory {
-    pub(crate) fn new(options: &MemberOptions, store: &SharedStore) -> Self {
+    pub(crate) fn new(own_id: MemberId, options: &MemberOptions, store: &SharedStore) -> Self {
         // Any value that could be written can also be read, with the copies that a response in JSON needs.
         let request_bytes_min = options.max_request_bytes.saturating_mul(5).max(8 << 20);
         let resize = store.cache_resizer();
@@ -105,6 +117,9 @@ impl MemberMemory {
             lease_keys: LeaseKeys::default(),
             peers: Mutex::default(),
             silent: Mutex::default(),
+            own_id: own_id.0,
+            own_index_bytes_max: options.index_bytes_max,
+            index_limits: Mutex::default(),
             index_bytes_max: AtomicUsize::new(options.index_bytes_max),
         }
     }
@@ -112,6 +127,28 @@ impl MemberMemory {
     /// Returns the size of the key index at which puts are rejected, in bytes.
     pub(crate) fn index_bytes_max(&self) -> usize {
         self.index_bytes_max.load(Ordering::Relaxed)
+    }
+
+    /// Returns the voter whose memory limits the key index, and that limit in bytes, whatever leases and clients hold.
+    pub(crate) fn limiting_voter(&self) -> (u64, usize) {
+        let limiting = self.index_limits.lock().limiting_voter();
+        limiting.unwrap_or((self.own_id, self.own_index_bytes_max))
+    }
+
+    /// Records the limits of all members, and the size of the key index that no compaction can free.
+    pub(crate) fn set_index_reports(&self, reports: &[IndexReport], index_bytes: usize) {
+        self.index_limits.lock().update(reports, index_bytes);
+    }
+
+    /// Returns the IDs of the members that cannot hold the keys. They limit neither keys nor leases.
+    pub(crate) fn too_small(&self) -> BTreeSet<u64> {
+        self.index_limits.lock().too_small()
+    }
+
+    /// Returns the members that have the memory for a promotion, or `None` if any member has.
+    pub(crate) fn promotable(&self) -> Option<BTreeSet<MemberId>> {
+        let large_enough = self.index_limits.lock().large_enough()?;
+        Some(large_enough.into_iter().map(MemberId).collect())
     }
 
     /// Records the reports of all other members, by ID. One that has not reported has lost its clients, but will still
@@ -149,14 +186,18 @@ impl MemberMemory {
         let reserved_bytes = self.lease_keys.reserved_bytes();
         let fits = |member: &MemoryUsage| member.admits(reserved_bytes, bytes, Priority::Bulk);
         let members = self.members(index_bytes + self.lease_bytes(leases));
-        members.iter().all(fits)
+        members.values().all(fits)
     }
 
-    /// Returns the usage of every member if it stores `stored_bytes`.
-    fn members(&self, stored_bytes: usize) -> Vec<MemoryUsage> {
-        let mut members = vec![self.pool.usage()];
-        members.extend(self.peers.lock().values());
-        for member in &mut members {
+    /// Returns the usage of every member that is not too small, by ID, if it stores `stored_bytes`.
+    fn members(&self, stored_bytes: usize) -> BTreeMap<u64, MemoryUsage> {
+        let mut members = self.peers.lock().clone();
+        members.insert(self.own_id, self.pool.usage());
+        for id in self.too_small() {
+            members.remove(&id);
+        }
+
+        for member in members.values_mut() {
             member.stored_bytes = stored_bytes;
         }
         members
@@ -191,7 +232,7 @@ impl MemberMemory {
         let fits = |member: &MemoryUsage| member.admits(held_bytes, LEASE_BYTES, priority);
         let is_essential = priority == Priority::Ordinary && leases < ESSENTIAL_LEASES
             || holder.leases < ESSENTIAL_OWN_LEASES;
-        if is_essential || members.iter().all(fits) {
+        if is_essential || members.values().all(fits) {
             return Ok(());
         }
         if holder.has_share {
@@ -200,7 +241,7 @@ impl MemberMemory {
 
         // Otherwise this client is not the cause, which the general warning names.
         let is_largest_use = members
-            .iter()
+            .values()
             .all(|member| lease_bytes >= index_bytes.max(member.standing_bytes));
         if is_largest_use && !checks.is_set(TOO_MANY_LEASES) {
             let client = ClientOrigin {
@@ -232,12 +273,17 @@ impl MemberMemory {
         // With one more, a user whose next lease is rejected is at 100.
         let members = self.members(index_bytes + self.lease_bytes(leases + 1));
         let percent = |member: &MemoryUsage| member.share_percent((own_leases + 1) * LEASE_BYTES);
-        members.iter().map(percent).max().unwrap_or_default()
+        members.values().map(percent).max().unwrap_or_default()
     }
 
     /// Returns the size of the key index that users with a share divide among them, in bytes. In a small pool, a full index
     /// would leave nothing for the leases and watchers of the others.
     pub(crate) fn shared_index_bytes(&self) -> usize {
+        if self.index_bytes_max() > self.own_index_bytes_max {
+            // This member is too small, and the limit is another's.
+            return self.index_bytes_max();
+        }
+
         let pool = MemoryUsage {
             capacity_bytes: self.pool.capacity_bytes(),
             ..MemoryUsage::default()
@@ -246,17 +292,43 @@ impl MemberMemory {
             .min(pool.capacity_bytes - pool.headroom_bytes())
     }
 
-    /// Reports a key index that rejects all puts, given the size that no compaction can free.
-    pub(crate) fn report_full_index(&self, checks: &LocalChecks, index_bytes: usize) {
+    /// Reports a key index that rejects all puts, or that this member cannot hold, given the size that no compaction can free.
+    pub(crate) fn report_full_index(
+        &self,
+        checks: &LocalChecks,
+        index_bytes: usize,
+        members: &[pb::Member],
+    ) {
         let is_full = index_bytes >= self.index_bytes_max();
         let detail = is_full.then(|| {
+            let host = self.other_limiting_voter(members).map(|name| format!(" on {name}"));
             format!(
                 "The key index has reached its limit of {}, so all puts are rejected. Delete keys with `kvorum keys \
-                 delete-prefix PREFIX` and compact, or raise memory-limit.",
-                format::bytes(self.index_bytes_max() as u64)
+                 delete-prefix PREFIX` and compact, or raise memory-limit{}.",
+                format::bytes(self.index_bytes_max() as u64),
+                host.unwrap_or_default()
             )
         });
         checks.set(INDEX_FULL, detail);
+
+        let detail = self.too_small().contains(&self.own_id).then(|| {
+            let is_learner = members.iter().any(|member| member.id == self.own_id && member.is_learner);
+            format!(
+                "The key index takes {}, but this member has memory for only {}, so it may run out of memory{}. Writes \
+                 continue. Give it more memory and raise its memory-limit, or delete keys and compact.",
+                format::bytes(index_bytes as u64),
+                format::bytes(self.own_index_bytes_max as u64),
+                if is_learner { ", and is not promoted" } else { "" }
+            )
+        });
+        checks.set(TOO_SMALL, detail);
+    }
+
+    /// Returns the name of the voter that limits the key index, if its limit differs from this member's.
+    fn other_limiting_voter<'a>(&self, members: &'a [pb::Member]) -> Option<&'a str> {
+        let (id, bytes) = self.limiting_voter();
+        let voter = members.iter().find(|member| member.id == id)?;
+        (bytes != self.own_index_bytes_max).then_some(&voter.name)
     }
 
     /// Sets the metrics, and warns before anything is rejected. A member that is down still limits the others, and cannot
@@ -291,12 +363,17 @@ impl MemberMemory {
         }
 
         let index_percent = lasting_bytes / (self.index_bytes_max() / 100).max(1);
-        let mut fullest = (
-            own.percent(lease_bytes).max(index_percent),
-            own_name,
-            own.standing_bytes,
-        );
-        let silent = self.silent.lock().clone();
+        let mut fullest = match self.other_limiting_voter(members) {
+            Some(name) => (index_percent, name, 0),
+            None => (index_percent, own_name, own.standing_bytes),
+        };
+        let too_small = self.too_small();
+        if own.percent(lease_bytes) > fullest.0 && !too_small.contains(&self.own_id) {
+            fullest = (own.percent(lease_bytes), own_name, own.standing_bytes);
+        }
+
+        let mut silent = self.silent.lock().clone();
+        silent.retain(|id| !too_small.contains(id));
         for member in members.iter().filter(|member| silent.contains(&member.id)) {
             if let Some(mut usage) = self.peers.lock().get(&member.id).copied() {
                 usage.stored_bytes = own.stored_bytes;
@@ -350,23 +427,35 @@ impl MemberMemory {
         self.pool
             .refresh(index_bytes + lease_bytes, cache_bytes_max);
 
-        // A member with a smaller limit counts as if it had this one's. Otherwise adding it could stop all writes.
+        // A small learner or disconnected member counts as if it had this one's pool. Otherwise it could stop all writes.
+        let (_, voter_bytes) = self.limiting_voter();
         let members = self.members(index_bytes + lease_bytes);
-        let left_for_index = members.iter().map(|member| {
-            let capacity_bytes = member.capacity_bytes.max(options.pool_bytes);
+        let left_for_index = members.iter().map(|(id, member)| {
+            let capacity_bytes = if self.index_limits.lock().is_fitting_voter(*id) {
+                member.capacity_bytes
+            } else {
+                member.capacity_bytes.max(options.pool_bytes)
+            };
             capacity_bytes.saturating_sub(member.standing_bytes + lease_bytes)
         });
-        let index_bytes_max = left_for_index.fold(options.index_bytes_max, usize::min);
+        let index_bytes_max = left_for_index.fold(voter_bytes, usize::min);
         self.index_bytes_max
             .store(index_bytes_max, Ordering::Relaxed);
 
         let has_recovered = |member: &MemoryUsage, held_bytes: usize| {
             member.admits(2 * held_bytes, RECOVERED_BYTES, Priority::Bulk)
         };
-        if has_recovered(&members[0], members[0].standing_bytes) {
+        let own = MemoryUsage {
+            stored_bytes: index_bytes + lease_bytes,
+            ..self.pool.usage()
+        };
+        if has_recovered(&own, own.standing_bytes) {
             checks.set(TOO_MANY_WATCHERS, None);
         }
-        if members.iter().all(|each| has_recovered(each, lease_bytes)) {
+        if members
+            .values()
+            .all(|each| has_recovered(each, lease_bytes))
+        {
             checks.set(TOO_MANY_LEASES, None);
         }
     }

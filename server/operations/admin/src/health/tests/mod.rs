@@ -136,6 +136,7 @@ impl Cluster {
             reports: &reports,
             elapsed: Duration::from_millis(self.overview.now.unix_ms - START_MS),
             pending_promotions: self.pending_promotions.clone(),
+            too_small: BTreeSet::new(),
             own_transfers: self.own_transfers.clone(),
             wait: None,
             failing_writes: None,
