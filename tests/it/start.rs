@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    net::TcpListener,
     os::fd::AsRawFd as _,
     os::unix::{
         fs::{DirBuilderExt as _, MetadataExt as _},
@@ -19,7 +20,7 @@ use kvorum_tests::network::{Network, address};
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::skip::is_root_or_skip;
-use kvorum_tests::until::WAIT_TIMEOUT;
+use kvorum_tests::until::{WAIT_TIMEOUT, until};
 use rustix::process::Signal;
 
 use crate::support::compare::{get, put, range};
@@ -322,6 +323,54 @@ fn invalid_settings_are_reported_and_forbid_a_restart() {
 
     member.process().signal(Signal::HUP);
     wait_for(&["voters online; failing check "]);
+}
+
+#[test]
+fn service_fails_once_for_invalid_settings_and_then_waits() {
+    let dir = TestDir::new("corrected");
+    let config = dir.path().join("kvorum.toml");
+    let (path, wait_for) = listen_as_systemd(&dir);
+    fs::write(&config, "log-levl = 'info'").expect("writable");
+    let marker = dir.path().join("invalid");
+    let mut member = Member::plain(&dir)
+        .flag(format!("--config={}", config.display()))
+        .under([
+            "env",
+            &format!("NOTIFY_SOCKET={}", path.display()),
+            &format!("_KVORUM_INVALID_START_FILE={}", marker.display()),
+        ]);
+
+    let (status, log) = member.start_failing();
+    assert_eq!(status.code(), Some(2), "{log}");
+
+    member.spawn();
+    wait_for(&["STATUS=the settings are invalid"]);
+    fs::write(&config, "log-level = 'info'").expect("writable");
+    member.wait_ready();
+}
+
+#[test]
+fn member_serves_without_its_console_and_metrics() {
+    let dir = TestDir::new("console-taken");
+    let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = taken.local_addr().expect("is bound");
+
+    // No host has an address of this network, which is reserved for documentation.
+    let mut member = Member::with_ca(&dir, "a");
+    member.set_flags([
+        format!("--listen-console-url=https://{address}"),
+        "--listen-metrics-urls=https://192.0.2.77:2381".to_owned(),
+    ]);
+    member.start();
+
+    member.run_ok(&["put", "k", "v"]);
+    until(|| {
+        let status = text(&member.run_cli(&["status"]));
+        status
+            .contains("Port unavailable")
+            .then_some(())
+            .ok_or(status)
+    });
 }
 
 #[test]

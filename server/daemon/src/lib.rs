@@ -31,6 +31,7 @@ use std::time::Duration;
 
 use config::ConfigError;
 use exit::ProcessExit;
+use startup::invalid_start::InvalidStart;
 use startup::shortage::{self, FreeSpace};
 
 pub use reload::ReadSettings;
@@ -40,20 +41,28 @@ pub use reload::ReadSettings;
 #[must_use]
 pub fn serve(read: ReadSettings<'_>, requires_existing: bool) -> ProcessExit {
     let is_check = std::env::var_os(kvorum_admin::CHECK_SETTINGS_VARIABLE).is_some();
+    if is_check {
+        return read().map_or_else(
+            |problems| report_invalid_settings(&problems),
+            |_| ProcessExit::Success,
+        );
+    }
+
     // The service starts before the network is up. Anywhere else, a missing address is more likely a mistake.
-    let awaits_network = host::systemd::is_listening() && !is_check;
+    let awaits_network = host::systemd::is_listening();
+    let invalid_start = InvalidStart::of_service();
 
     let settings = match read() {
-        Ok(_) if is_check => return ProcessExit::Success,
         Ok(settings) => settings,
         Err(problems) => {
             let exit = report_invalid_settings(&problems);
-            if !awaits_network || !problems.contains(&ConfigError::NoAddress) {
+            let lacks_address = awaits_network && problems.contains(&ConfigError::NoAddress);
+            if !lacks_address && invalid_start.must_exit() {
                 return exit;
             }
 
             host::systemd::limit_start(Duration::from_secs(1));
-            return shortage::wait_for_any_address(read);
+            return shortage::wait_for_valid_settings(&problems, read);
         }
     };
 
@@ -67,6 +76,9 @@ pub fn serve(read: ReadSettings<'_>, requires_existing: bool) -> ProcessExit {
         Err(ProcessExit::DiskFull) => shortage::wait_for_space(&settings.data_dir, free_space),
         Err(ProcessExit::AddressMissing(ip)) if awaits_network => {
             shortage::wait_for_address(ip, &settings, read)
+        }
+        Err(ProcessExit::InvalidConfig) if !invalid_start.must_exit() => {
+            shortage::wait_for_other_settings(&settings, read)
         }
         Err(exit) => exit,
     }

@@ -13,6 +13,7 @@ use kvorum_peer::PeerListener;
 use kvorum_v3rpc::{Listener, ListenerScope, ListenerTls};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, listen, socket_with, sockopt};
+use tracing::warn;
 
 use crate::config::{ClientAddress, HostSettings, ListenUrl, Scheme, UnixUrl};
 
@@ -37,6 +38,8 @@ pub struct Listeners {
     pub(crate) console: Option<BoundSocket>,
     pub(crate) peers: Vec<PeerListener>,
     pub(crate) urls: AdvertisedUrls,
+    /// Listeners that are left out, because they have failed and clients do not need them.
+    pub skipped: Vec<BindError>,
 }
 
 /// Bound socket without its TLS configuration.
@@ -90,7 +93,7 @@ pub fn bind(settings: &HostSettings) -> Result<Listeners, BindError> {
     let mut clients = Vec::new();
     let mut urls = AdvertisedUrls::default();
     for client in &settings.listen.clients {
-        let (socket, address) = bind_one("listen-client-urls", client.address)?;
+        let (socket, address) = bind_one("listen-client-urls", client.address, TcpListener::bind)?;
         urls.clients.extend(client_urls(*client, address));
         clients.push(BoundSocket {
             socket,
@@ -100,22 +103,33 @@ pub fn bind(settings: &HostSettings) -> Result<Listeners, BindError> {
         });
     }
 
+    let mut skipped = Vec::new();
     for url in &settings.listen.metrics {
-        let (bound, url) = bind_url("listen-metrics-urls", *url, ListenerScope::Metrics)?;
-        urls.metrics.push(url);
-        clients.push(bound);
+        match bind_url("listen-metrics-urls", *url, ListenerScope::Metrics) {
+            Ok((bound, url)) => {
+                urls.metrics.push(url);
+                clients.push(bound);
+            }
+            // etcd exits too.
+            Err(error) if settings.etcd.is_some() => return Err(error),
+            Err(error) => skipped.push(error),
+        }
     }
 
     let mut console = None;
     if let Some(url) = settings.listen.console {
-        let (bound, url) = bind_url("listen-console-url", url, ListenerScope::Console)?;
-        urls.console = Some(url);
-        console = Some(bound);
+        match bind_url("listen-console-url", url, ListenerScope::Console) {
+            Ok((bound, url)) => {
+                urls.console = Some(url);
+                console = Some(bound);
+            }
+            Err(error) => skipped.push(error),
+        }
     }
 
     let mut peers = Vec::new();
     for url in &settings.listen.peers {
-        let (socket, address) = bind_one("listen-peer-urls", url.address)?;
+        let (socket, address) = bind_one("listen-peer-urls", url.address, TcpListener::bind)?;
         urls.peers.push(ListenUrl { address, ..*url }.to_string());
         peers.push(PeerListener {
             socket,
@@ -128,6 +142,7 @@ pub fn bind(settings: &HostSettings) -> Result<Listeners, BindError> {
         console,
         peers,
         urls,
+        skipped,
     })
 }
 
@@ -189,13 +204,13 @@ fn client_urls(client: ClientAddress, address: SocketAddr) -> impl Iterator<Item
     bound.urls().map(|url| url.to_string())
 }
 
-/// Binds a URL and returns it with the actual port.
+/// Binds a URL of the console or the metrics, and returns it with the actual port.
 fn bind_url(
     key: &'static str,
     url: ListenUrl,
     scope: ListenerScope,
 ) -> Result<(BoundSocket, String), BindError> {
-    let (socket, address) = bind_one(key, url.address)?;
+    let (socket, address) = bind_one(key, url.address, bind_ahead)?;
     let plain = url.scheme == Scheme::Http;
     let bound = BoundSocket {
         socket,
@@ -209,12 +224,13 @@ fn bind_url(
 fn bind_one(
     key: &'static str,
     address: SocketAddr,
+    bind_address: fn(SocketAddr) -> std::io::Result<TcpListener>,
 ) -> Result<(TcpListener, SocketAddr), BindError> {
     let bound = || -> std::io::Result<_> {
         let socket = if address.ip().is_unspecified() {
             bind_dual_stack(address)?
         } else {
-            TcpListener::bind(address)?
+            bind_address(address)?
         };
 
         // This also enlarges the backlog of 128 connections set by the standard library.
@@ -240,6 +256,28 @@ fn bind_one(
         address,
         error,
     })
+}
+
+/// Binds an address even if this host does not have it yet. The listener works once it has, so the start need not wait.
+fn bind_ahead(address: SocketAddr) -> std::io::Result<TcpListener> {
+    match TcpListener::bind(address) {
+        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {}
+        bound => return bound,
+    }
+
+    let family = if address.is_ipv4() {
+        AddressFamily::INET
+    } else {
+        AddressFamily::INET6
+    };
+    let socket = socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    // Linux applies this option to both families.
+    sockopt::set_ip_freebind(&socket, true)?;
+    sockopt::set_socket_reuseaddr(&socket, true)?;
+    rustix::net::bind(&socket, &address)?;
+
+    warn!(%address, "listener is unreachable until this host has its address");
+    Ok(socket.into())
 }
 
 /// Binds all IPv6 and IPv4 addresses regardless of `net.ipv6.bindv6only`, as Go does for both `0.0.0.0` and `[::]`.

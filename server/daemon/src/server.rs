@@ -9,12 +9,14 @@ use std::time::Duration;
 use kvorum_admin::queries::ClusterQueries;
 use kvorum_admin::{Admin, Executable, HealthResults, Notifications, ProcessInfo};
 use kvorum_admin_api::endpoints::{CreateSetupLink, KEY_COMMAND_ROUTES};
+use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_admin_api::{Endpoint as _, OBSERVER_ROUTES};
 use kvorum_admin_http::Login;
 use kvorum_backup::{BackupService, Backups};
 use kvorum_core::MemberId;
 use kvorum_member::{ExitReason, Member, MemberHandle, arbiter};
 use kvorum_pki::local_socket;
+use kvorum_telemetry::Condition;
 use kvorum_trust::CertificateManager;
 use kvorum_v3rpc::{AdminApi, ClientServer, Listener, ServerOptions};
 use sd_notify::NotifyState;
@@ -40,6 +42,12 @@ use crate::{background, logging, welcome};
 /// Interval between checks for changed certificate files and a changed host address.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
+const LISTENER_SKIPPED: Condition = Condition::new(
+    CheckName::SettingNotApplied,
+    CheckSeverity::Warning,
+    "Port unavailable",
+);
+
 /// Exit status after an error that has already been logged.
 type EarlyExit = ProcessExit;
 
@@ -51,6 +59,7 @@ pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExi
         clients,
         console,
         urls,
+        skipped_listeners,
         certificates,
         member,
     } = started;
@@ -121,6 +130,10 @@ pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExi
             program,
             settings.cluster.chosen_token(),
         );
+        admin
+            .member
+            .local_checks()
+            .set(LISTENER_SKIPPED, skipped_listeners);
         let applications_attempted =
             background::start(&spawn_handle(&member)?, &admin, &settings, &urls);
         let console =

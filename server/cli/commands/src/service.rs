@@ -142,7 +142,9 @@ pub(crate) fn prepare(settings: &HostSettings) -> Result<()> {
 
 /// Checks that the listen addresses of a stopped member are available.
 pub(crate) fn check_ports(settings: &HostSettings) -> Result<()> {
-    listeners::bind(settings).map(drop).map_err(|error| {
+    let bound = listeners::bind(settings);
+    let complete = bound.and_then(|mut listeners| listeners.skipped.pop().map_or(Ok(()), Err));
+    complete.map_err(|error| {
         let remedy = format!("change {} in {CONFIG_FILE}", error.key);
         anyhow!(bind::describe(&error, &remedy))
     })

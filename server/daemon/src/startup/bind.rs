@@ -31,6 +31,18 @@ pub(super) fn run(settings: &HostSettings) -> Result<Listeners, ProcessExit> {
     Ok(listeners)
 }
 
+/// Logs the listeners without which the member starts, and returns the text of their health check.
+pub(super) fn describe_skipped(skipped: &[BindError]) -> Option<String> {
+    let mut sentences = Vec::new();
+    for bind_error in skipped {
+        let key = bind_error.key;
+        let error = describe(bind_error, "change the setting");
+        warn!(key, address = %bind_error.address, error, "failed to bind listener; continuing without it");
+        sentences.push(format!("This member runs without {key}: {error}."));
+    }
+    (!sentences.is_empty()).then(|| sentences.join(" ") + " Then restart kvorum.")
+}
+
 /// Logs an error if another process is using the data directory. When a member is started twice, this is the real cause
 /// of the "address in use" error.
 fn report_data_dir_in_use(settings: &HostSettings) -> Option<ProcessExit> {

@@ -11,12 +11,13 @@
 //! | [`member`] | opens the files, and starts the replica |
 //!
 //! [`failure`] ends a start or a run whose files are unusable. [`slow_start`] explains why a started member is not ready,
-//! [`shortage`] waits for disk space or the network, and [`launch`] describes how the process was started.
+//! [`shortage`] waits for disk space, the network or valid settings, and [`launch`] describes how the process was started.
 
 pub mod bind;
 pub mod certificates;
 pub mod decide;
 pub(crate) mod failure;
+pub(crate) mod invalid_start;
 pub(crate) mod launch;
 mod member;
 mod prepare;
@@ -49,6 +50,8 @@ pub(crate) struct Started {
     pub(crate) clients: Vec<BoundSocket>,
     pub(crate) console: Option<BoundSocket>,
     pub(crate) urls: AdvertisedUrls,
+    /// Why the console or the metrics are not served, if a listener of theirs has failed.
+    pub(crate) skipped_listeners: Option<String>,
     /// `None` if the operator provides all certificates.
     pub(crate) certificates: Option<CertificateManager>,
     pub(crate) member: Member,
@@ -92,11 +95,13 @@ pub(crate) fn start(
         console,
         peers,
         urls,
+        skipped,
     } = bind::run(&settings)?;
     let certificates = certificates::run(&settings, &urls)?;
     let peers = transport::start(&settings, &urls, peers, certificates.as_ref())
         .map_err(|error| system_error("start a thread", &error))?;
     let member = member::start(&settings, &urls, peers)?;
+    let skipped_listeners = bind::describe_skipped(&skipped);
 
     Ok(Started {
         settings,
@@ -104,6 +109,7 @@ pub(crate) fn start(
         clients,
         console,
         urls,
+        skipped_listeners,
         certificates,
         member,
     })

@@ -1,4 +1,4 @@
-//! Repeats a start that has failed for lack of disk space or of a network address.
+//! Repeats a start that has failed for lack of disk space, of a network address or of valid settings.
 //!
 //! Such a shortage ends without an administrator, but can last for weeks. A supervisor would restart the member every
 //! few seconds meanwhile, and each attempt would write to the log and the disk. The process therefore waits silently
@@ -24,6 +24,9 @@ use crate::host::{process, systemd};
 use crate::reload::ReadSettings;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+const INVALID_SETTINGS: &str =
+    "the settings are invalid, as `journalctl -u kvorum -p err` shows; waiting for a correction";
 
 /// More than all small files that a start writes, such as keys and markers.
 const SMALL_FILES_BYTES: u64 = 256 << 10;
@@ -134,12 +137,32 @@ pub(crate) fn wait_for_address(
     })
 }
 
-/// Restarts once `advertise = "auto"` finds an address.
-pub(crate) fn wait_for_any_address(read: ReadSettings<'_>) -> ProcessExit {
-    restart_when(
-        "this host has no address to advertise; waiting for the network",
-        || !read().is_err_and(|problems| problems.contains(&ConfigError::NoAddress)),
-    )
+/// Restarts once the settings are valid. `advertise = "auto"` needs an address for that.
+pub(crate) fn wait_for_valid_settings(
+    problems: &[ConfigError],
+    read: ReadSettings<'_>,
+) -> ProcessExit {
+    if problems.contains(&ConfigError::NoAddress) {
+        return restart_when(
+            "this host has no address to advertise; waiting for the network",
+            || !read().is_err_and(|problems| problems.contains(&ConfigError::NoAddress)),
+        );
+    }
+
+    // The log has the problems. They may quote a secret, and any user can read the unit's status.
+    restart_when(INVALID_SETTINGS, || {
+        !read().is_err_and(|new| new == problems)
+    })
+}
+
+/// Restarts once the settings differ from these, with which the member cannot start.
+pub(crate) fn wait_for_other_settings(
+    settings: &HostSettings,
+    read: ReadSettings<'_>,
+) -> ProcessExit {
+    restart_when(INVALID_SETTINGS, || {
+        read().is_ok_and(|new| !new.has_same_values(settings))
+    })
 }
 
 /// Returns only after an error or a shutdown signal.

@@ -189,7 +189,7 @@ fn listen(
         return Err(ProcessExit::InvalidConfig);
     }
 
-    // Only the peer port is served here, but bind all of them: a host with a port conflict must fail now, not after the
+    // Only the peer port is served here, but bind all of them: a host whose client port is taken must fail now, not after the
     // cluster has added it as a member.
     let bound = listeners::bind(settings).map_err(|error| bind::report(settings, &error))?;
     let tls = PeerTls::default();
