@@ -2,7 +2,6 @@
 
 use std::mem;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Query, Request};
@@ -15,7 +14,6 @@ use kvorum_admin_api::{Endpoint, ErrorCode, Input, Route};
 use kvorum_member::request_memory::RequestMemory;
 use kvorum_member::{AdminError, Admission, ConnectionInfo};
 use serde::Serialize;
-use tokio::time::timeout;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::call::Call;
@@ -23,11 +21,8 @@ use crate::login::{ConsoleCaller, Gate};
 use crate::routes::docs::{Described, RouteDocs};
 use crate::routes::handler::{self, Handler, Reply};
 use crate::state::ConsoleState;
-use crate::web::json_body::{FORM_BYTES_MAX, read_body, read_json};
+use crate::web::json_body::{FORM_BYTES_MAX, read_body, read_json, within_timeout};
 use crate::web::{charged_body, compression};
-
-/// Time in which a client that has not signed in must send its body.
-const PUBLIC_BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Clients that a route accepts. An administrator on the admin socket or the client port may use every route, except
 /// those of the console's sessions.
@@ -66,6 +61,8 @@ enum Reach {
 #[derive(Clone, Copy)]
 struct Terms {
     body_bytes_max: usize,
+    /// True before a login, and for a request that holds one of its user's few slots.
+    has_body_timeout: bool,
     is_read_only: bool,
     reach: Reach,
 }
@@ -135,17 +132,9 @@ where
     const { assert!(matches!(E::ROUTE.input, Input::Post), "use with_query") };
     let serve = move |mut call: Call, _, terms: Terms| {
         async move {
-            let reading = read_json(
-                &call.headers,
-                mem::take(&mut call.body),
-                terms.body_bytes_max,
-            );
-            let request = if access == RouteAccess::Public {
-                let read = timeout(PUBLIC_BODY_TIMEOUT, reading).await;
-                read.map_err(|_| AdminError::invalid("timed out reading the request body"))??
-            } else {
-                reading.await?
-            };
+            let body = mem::take(&mut call.body);
+            let reading = read_json(&call.headers, body, terms.body_bytes_max);
+            let request = within_timeout(terms.has_body_timeout, reading).await?;
             confirm(
                 &call.console.gate,
                 &call.caller,
@@ -244,11 +233,6 @@ impl RouteRule {
 
         let should_compress =
             self.route.is_compressed && kvorum_net::accepts_encoding(&head.headers, "gzip");
-        let terms = Terms {
-            body_bytes_max: (self.body_bytes_max)(&console),
-            is_read_only: self.is_read_only,
-            reach: self.reach,
-        };
         let admission = Admission::current().relying_on(peer.key.as_deref(), caller.root_user());
 
         let mut account = console
@@ -269,6 +253,12 @@ impl RouteRule {
             None
         };
 
+        let terms = Terms {
+            body_bytes_max: (self.body_bytes_max)(&console),
+            has_body_timeout: needs_slot || self.access == RouteAccess::Public,
+            is_read_only: self.is_read_only,
+            reach: self.reach,
+        };
         let (headers, uri) = (&head.headers, &head.uri);
         let respond = |body| {
             let call = Call {
@@ -298,7 +288,10 @@ impl RouteRule {
             }
 
             let text = match self.route.input {
-                Input::Post => read_body(headers, body, terms.body_bytes_max).await?,
+                Input::Post => {
+                    let reading = read_body(headers, body, terms.body_bytes_max);
+                    within_timeout(terms.has_body_timeout, reading).await?
+                }
                 Input::Get | Input::Upload => Vec::new(),
             };
             let attempt = || respond(Body::from(text.clone()));

@@ -28,7 +28,7 @@ pub(crate) fn track(body: Body, account: &RequestAccount) -> Body {
             Poll::Pending => {
                 transfer.get_or_insert_with(|| account.begin_transfer());
             }
-            Poll::Ready(Some(Ok(_))) => transfer.iter().for_each(Transfer::advance),
+            Poll::Ready(Some(Ok(_))) => transfer.take().into_iter().for_each(Transfer::suspend),
             Poll::Ready(_) => transfer = None,
         }
         polled

@@ -1,5 +1,7 @@
 //! Parsing of JSON request bodies, with a size limit.
 
+use std::time::Duration;
+
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
 use futures_util::StreamExt as _;
@@ -11,6 +13,8 @@ use serde_json::Value;
 pub(crate) const FORM_BYTES_MAX: usize = 16 * 1024;
 /// 2^53, up to which an `f64` represents every integer exactly.
 const INTEGER_MAX: f64 = 9_007_199_254_740_992.0;
+/// Time limit for receiving a body, where one applies.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// A value in a body is there as text, parsed and decoded at the same time.
 const BODY_COPIES: usize = 3;
 
@@ -67,6 +71,20 @@ pub(crate) async fn read_body(
         text.extend_from_slice(&chunk);
     }
     Ok(text)
+}
+
+/// Waits for `reading`, within a time limit if the request `has_timeout`.
+pub(crate) async fn within_timeout<T>(
+    has_timeout: bool,
+    reading: impl Future<Output = Result<T, AdminError>>,
+) -> Result<T, AdminError> {
+    let limit = if has_timeout {
+        BODY_TIMEOUT
+    } else {
+        Duration::MAX
+    };
+    let received = tokio::time::timeout(limit, reading).await;
+    received.map_err(|_| AdminError::invalid("timed out reading the request body"))?
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Option<T> {

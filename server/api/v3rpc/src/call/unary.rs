@@ -296,8 +296,14 @@ async fn admit(
     let _message_memory = connection.small_calls.try_hold(message_bytes)?;
     // Boxed, as calls rarely wait.
     let waiting = Box::pin(async {
-        drop(connection.unread_responses.wait_for(0).await);
-        connection.limiter.acquire_step().await
+        loop {
+            let _room = connection.unread_responses.wait_for(0).await;
+            let permit = connection.limiter.acquire_step().await;
+            // The calls that had the permits may have filled the room meanwhile.
+            if !connection.unread_responses.is_full() {
+                return permit;
+            }
+        }
     });
     Ok(waiting.await)
 }

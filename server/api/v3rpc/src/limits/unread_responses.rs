@@ -49,6 +49,12 @@ impl UnreadResponses {
         self.backlog.lock().bytes() > FREE_BYTES
     }
 
+    /// Returns `true` if the connection may have no more, even for the first call in line.
+    pub(crate) fn is_full(&self) -> bool {
+        let own_bytes = self.backlog.lock().bytes();
+        !self.has_room(own_bytes, 0)
+    }
+
     /// Returns `true` if a response of this size need not wait.
     pub(crate) fn fits(&self, bytes: usize) -> bool {
         let own_bytes = self.backlog.lock().bytes();

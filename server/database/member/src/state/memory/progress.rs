@@ -63,6 +63,15 @@ impl Transfer {
             progress.parts.fetch_add(1, Relaxed);
         }
     }
+
+    /// Ends the wait for one part of a message, which the member now works on. The connection does not count as idle, so
+    /// a client that sends tiny parts still stalls.
+    pub fn suspend(mut self) {
+        self.advance();
+        if let Some(progress) = self.0.take() {
+            progress.transfers.fetch_sub(1, SeqCst);
+        }
+    }
 }
 
 impl Drop for Transfer {

@@ -196,8 +196,12 @@ impl Ledger {
     pub(super) fn is_awaited(&self, connection: ConnectionId) -> bool {
         let own = (connection, ClientId(0))..=(connection, ClientId(u64::MAX));
         self.connections.range(own).any(|(&(_, client), _)| {
+            let could_use = |waiting: ClientId| {
+                let waits_for_itself = self.blocked.on_themselves.contains(&waiting);
+                waiting == client || self.blocked.on_room && !waits_for_itself
+            };
             let mut others = (self.line.keys()).filter(|(_, id)| id.connection != connection);
-            self.is_overdrawn() || others.any(|(_, id)| self.blocked.on_room || id.client == client)
+            self.is_overdrawn() || others.any(|(_, id)| could_use(id.client))
         })
     }
 
