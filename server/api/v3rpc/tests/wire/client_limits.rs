@@ -17,7 +17,7 @@ use tokio::{
 
 use crate::{
     client::{Client, framed},
-    test_server::{TestServer, TestServerOptions},
+    test_server::{TestServer, TestServerOptions, start_with_long_drain},
 };
 
 const PUT: &str = "/etcdserverpb.KV/Put";
@@ -254,7 +254,7 @@ async fn stalled_connection_is_closed_when_another_waits_for_its_memory() {
 
 #[tokio::test]
 async fn shutdown_waits_for_response_in_progress() {
-    let mut server = TestServer::start(TestServerOptions::default()).await;
+    let mut server = start_with_long_drain().await;
     let client = Client::connect(&server).await;
     let stored = client
         .unary::<PutResponse>(PUT, &PutRequest::new("k", vec![7; 60_000]))

@@ -16,7 +16,7 @@ use kvorum_proto::{
 
 use crate::{
     client::{Call, CallError, Client},
-    test_server::{TestServer, TestServerOptions, start_server},
+    test_server::{TestServer, start_server, start_with_long_drain},
     unary::{RANGE, get},
 };
 
@@ -223,11 +223,7 @@ async fn lock_errors_have_unknown_code() {
 #[tokio::test]
 async fn shutdown_cancels_waiter_and_removes_key() {
     // A stop that waits for the drain timeout hangs this test.
-    let options = TestServerOptions {
-        drain_timeout: std::time::Duration::from_secs(3600),
-        ..TestServerOptions::default()
-    };
-    let mut server = TestServer::start(options).await;
+    let mut server = start_with_long_drain().await;
     let client = client(&server, &[1, 2]).await;
     lock(&client, 1).await.expect("free");
 

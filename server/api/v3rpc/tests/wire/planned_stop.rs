@@ -10,23 +10,15 @@ use tokio::time::{sleep, timeout};
 
 use crate::client::Client;
 use crate::streams::{WATCH, create};
-use crate::test_server::{TestServer, TestServerOptions};
+use crate::test_server::start_with_long_drain;
 use crate::unary::PUT;
 
 const LINK_DELAY: Duration = Duration::from_millis(500);
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-async fn start(drain_timeout: Duration) -> TestServer {
-    TestServer::start(TestServerOptions {
-        drain_timeout,
-        ..TestServerOptions::default()
-    })
-    .await
-}
-
 #[tokio::test]
 async fn serves_write_that_crosses_the_goaway() {
-    let mut server = start(10 * TEST_TIMEOUT).await;
+    let mut server = start_with_long_drain().await;
     let mut socket = TcpStream::connect(server.address).await.expect("listening");
     let (near, mut far) = duplex(64 * 1024);
 

@@ -11,7 +11,7 @@ use kvorum_proto::etcdserverpb::{
 use tokio::time::timeout;
 
 use crate::client::{CallError, Client, framed};
-use crate::test_server::start_server;
+use crate::test_server::{start_server, start_with_long_drain};
 use crate::unary::{PUT, RANGE};
 
 const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";
@@ -320,7 +320,7 @@ async fn paused_streams_do_not_delay_another() {
 
 #[tokio::test]
 async fn stopping_listener_completes_the_stream() {
-    let mut server = start_server().await;
+    let mut server = start_with_long_drain().await;
     let client = Client::connect(&server).await;
     fill(&client).await;
     let mut call = client.open(RANGE_STREAM, &[]).await;

@@ -14,7 +14,7 @@ use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 use tonic_reflection::pb::v1::{ServerReflectionRequest, ServerReflectionResponse};
 
 use crate::client::{Call, Client};
-use crate::test_server::start_server;
+use crate::test_server::{start_server, start_with_long_drain};
 use crate::unary::PUT;
 
 pub(crate) const WATCH: &str = "/etcdserverpb.Watch/Watch";
@@ -206,7 +206,7 @@ async fn health_check_and_watch() {
 
 #[tokio::test]
 async fn shutdown_drains_unary_calls_and_drops_streams() {
-    let mut server = start_server().await;
+    let mut server = start_with_long_drain().await;
     let client = Client::connect(&server).await;
     let mut watch = client.open(WATCH, &[]).await;
     watch.send(&create("k", 0));

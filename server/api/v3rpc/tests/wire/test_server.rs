@@ -37,7 +37,8 @@ impl Default for TestServerOptions {
             scope: ListenerScope::Client,
             header_timeout: Duration::from_secs(10),
             handshake_timeout: Duration::from_secs(10),
-            drain_timeout: ServerOptions::default().drain_timeout,
+            // Dropping the server blocks the test's clients, so they never acknowledge the stop.
+            drain_timeout: Duration::from_millis(100),
             keepalive: Duration::from_secs(3600),
             pool_bytes: 256 << 20,
         }
@@ -74,6 +75,15 @@ pub(crate) struct TestServer {
 /// Starts a member with a plain listener and waits until it is ready.
 pub(crate) async fn start_server() -> TestServer {
     TestServer::start(TestServerOptions::default()).await
+}
+
+/// Like [`start_server`], for a test of what a stop waits for.
+pub(crate) async fn start_with_long_drain() -> TestServer {
+    TestServer::start(TestServerOptions {
+        drain_timeout: Duration::from_secs(3600),
+        ..TestServerOptions::default()
+    })
+    .await
 }
 
 impl TestServer {
