@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
-use super::memory_usage::{FIXED_THREADS, status_bytes};
+use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, status_bytes};
 use crate::support::compare::{get, op, put, range, txn};
 
 const VALUE_BYTES: usize = 128;
@@ -203,13 +203,22 @@ async fn releases_memory_after_large_responses() {
     const KEYS: usize = 80_000;
     const MARGIN: u64 = 24 << 20;
 
+    if !has_peak_or_skip() {
+        return;
+    }
+
     let dir = TestDir::new("lists-return");
     let server = Member::plain(&dir).flag(FIXED_THREADS).started();
     fill(&server.rpc().await, KEYS).await;
-    let resident = || status_bytes(server.process().pid(), "RssAnon");
+    let pid = server.process().pid();
+    let resident = || status_bytes(pid, "RssAnon");
     let before = resident();
 
-    // How many responses overlap depends on scheduling, so repeat the burst until memory has grown.
+    // Samples would miss the peak: on a slow host, the member releases memory before a client has read its response. How
+    // many responses overlap depends on scheduling, so repeat the burst until memory has grown.
+    let peak = || status_bytes(pid, "VmHWM") - status_bytes(pid, "RssFile");
+    let peak_before = peak();
+    assert!(peak_before < before + 2 * MARGIN, "{peak_before} {before}");
     until_async(async || {
         let mut lists = JoinSet::new();
         for _ in 0..16 {
@@ -219,13 +228,8 @@ async fn releases_memory_after_large_responses() {
             ));
         }
 
-        // On a slow host, the member releases memory before the last client has read its response.
-        let mut peak = 0;
-        while let Some(listed) = lists.join_next().await {
-            listed.expect("the list succeeds");
-            peak = peak.max(resident());
-        }
-        (peak > before + 2 * MARGIN)
+        lists.join_all().await;
+        (peak() > before + 2 * MARGIN)
             .then_some(())
             .ok_or("memory did not grow")
     })
