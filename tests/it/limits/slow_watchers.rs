@@ -2,7 +2,6 @@
 //! must be bounded, and streams that are read again must get every event once and in order. The same for one huge revision.
 
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
@@ -11,6 +10,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_test_support::scaled;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
+use kvorum_tests::proxy::connect_with_small_segments;
 use kvorum_tests::rpc::{Duplex, Rpc};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -275,7 +275,9 @@ async fn stalled_watchers_of_a_large_delete_stay_within_the_limit() {
         let body = format!(
             r#"{{"create_request":{{"key":"aw==","range_end":"bW{number:02}","prev_kv":true}}}}"#
         );
-        let mut socket = TcpStream::connect(member.address()).expect("it listens");
+        let socket = connect_with_small_segments(member.address()).await;
+        let mut socket = socket.expect("it listens").into_std().expect("a socket");
+        socket.set_nonblocking(false).expect("a socket");
         socket
             .set_read_timeout(Some(RESPONSE_TIMEOUT))
             .expect("a socket");

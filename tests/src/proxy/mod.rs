@@ -9,17 +9,20 @@ mod peer_lookup;
 
 use std::{
     collections::HashMap,
+    io,
     net::{Ipv4Addr, SocketAddr, TcpListener as StdListener},
+    os::fd::AsFd,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     thread,
     time::Duration,
 };
 
 use kvorum_test_support::Rng;
+use socket2::SockRef;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{
-        TcpListener, TcpStream,
+        TcpListener, TcpSocket, TcpStream,
         tcp::{OwnedReadHalf, OwnedWriteHalf},
     },
     sync::{mpsc, oneshot, watch},
@@ -114,11 +117,22 @@ impl Default for ProxyNetwork {
 impl ProxyNetwork {
     /// Starts a proxy in front of the member's peer port `backend`, and returns the port to advertise.
     pub fn front(&self, index: MemberIndex, backend: u16) -> u16 {
+        self.listen(None, index, backend)
+    }
+
+    /// Like [`front`](Self::front), for connections that all belong to `from`, such as those of a client.
+    pub fn front_for(&self, from: MemberIndex, index: MemberIndex, backend: u16) -> u16 {
+        self.listen(Some(from), index, backend)
+    }
+
+    fn listen(&self, from: Option<MemberIndex>, to: MemberIndex, backend: u16) -> u16 {
         let listener = StdListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         listener.set_nonblocking(true).expect("a valid socket");
+        use_small_segments(&listener).expect("a TCP socket");
         let port = listener.local_addr().expect("bound").port();
         let shared = Arc::clone(&self.shared);
-        self.runtime.spawn(accept(listener, index, backend, shared));
+        self.runtime
+            .spawn(accept(listener, (from, to), backend, shared));
         port
     }
 
@@ -172,16 +186,41 @@ impl ProxyNetwork {
     }
 }
 
-async fn accept(listener: StdListener, to: MemberIndex, backend: u16, shared: Arc<Shared>) {
+/// Connects with the segment size of Ethernet, for a client that stops reading for a while.
+///
+/// A segment on loopback has up to 64 KiB. If the reader reopens its window by less than that, the kernel sends nothing until
+/// its next window probe, which is up to two minutes away after a long stall.
+pub async fn connect_with_small_segments(address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = TcpSocket::new_v4()?;
+    use_small_segments(&socket)?;
+    socket.connect(address).await
+}
+
+fn use_small_segments(socket: &impl AsFd) -> io::Result<()> {
+    SockRef::from(socket).set_tcp_mss(1460)
+}
+
+async fn accept(
+    listener: StdListener,
+    (from, to): (Option<MemberIndex>, MemberIndex),
+    backend: u16,
+    shared: Arc<Shared>,
+) {
     let listener = TcpListener::from_std(listener).expect("called inside a runtime");
     let front = listener.local_addr().expect("bound").port();
     while let Ok((inbound, address)) = listener.accept().await {
         let shared = Arc::clone(&shared);
         tokio::spawn(async move {
-            let Some(from) = source_member(&shared, address, front).await else {
+            let from = match from {
+                None => source_member(&shared, address, front).await,
+                known => known,
+            };
+            let Some(from) = from else {
                 return; // The process has already exited.
             };
-            let Ok(outbound) = TcpStream::connect((Ipv4Addr::LOCALHOST, backend)).await else {
+            let Ok(outbound) =
+                connect_with_small_segments((Ipv4Addr::LOCALHOST, backend).into()).await
+            else {
                 return; // The peer sees the connection close, as if the member were down.
             };
             forward(inbound, outbound, (from, to), &shared).await;
