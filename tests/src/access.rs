@@ -31,6 +31,8 @@ pub enum Denial {
     JoinToken,
     /// The console's session is invalid.
     Session,
+    /// The member's peers reject it, so it has no leader. If it has stopped for that, they reject the commands of its host.
+    RejectedMember,
 }
 
 impl Denial {
@@ -59,6 +61,10 @@ impl Denial {
             Self::Token => &["etcdserver: invalid auth token"],
             Self::JoinToken => &["unknown token", "used token"],
             Self::Session => &["401 Unauthorized"],
+            Self::RejectedMember => &[
+                "no leader; the request was not executed",
+                "the member rejected the client certificate",
+            ],
         }
     }
 

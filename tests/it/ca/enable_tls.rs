@@ -1,15 +1,17 @@
 //! Rolling migration from plaintext to TLS: a three-member cluster gets a CA and certificates while a client writes.
 
-use std::net::SocketAddr;
+use std::io::{self, Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use kvorum_tests::access::{Denial, assert_denied};
 use kvorum_tests::cli::{output, run_cli, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_ports};
 use kvorum_tests::rpc::Rpc;
-use kvorum_tests::until::{until, until_async};
+use kvorum_tests::until::{WAIT_TIMEOUT, until, until_async};
 use tokio::task::JoinHandle;
 
 use crate::support::compare::{get, put};
@@ -136,11 +138,12 @@ async fn try_put(url: &str, value: &str) -> bool {
     }
 }
 
-async fn serves_plaintext(port: u16) -> bool {
-    match Rpc::connect(&format!("http://127.0.0.1:{port}")).await {
-        Ok(rpc) => rpc.call(get("k")).await.is_ok(),
-        Err(_) => false,
-    }
+/// Sends a request without TLS, and waits for the first byte of the response.
+fn request_in_plaintext(port: u16) -> io::Result<()> {
+    let mut socket = TcpStream::connect(("127.0.0.1", port))?;
+    socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
+    socket.write_all(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")?;
+    socket.read_exact(&mut [0])
 }
 
 /// Returns a member's ID in the CLI's format.
@@ -230,7 +233,7 @@ async fn disable_plaintext(members: &mut [Member], tls_ports: [u16; 3], written:
             .expect("TLS");
         let found = rpc.call(get("k")).await.expect("served");
         assert_eq!(found.kvs[0].value, written.as_bytes());
-        assert!(!serves_plaintext(port).await);
+        assert_denied(Denial::ClosedConnection, || request_in_plaintext(port));
     }
 
     // A member reports its certificate shortly after it starts serving.

@@ -8,11 +8,11 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use kvorum_pki::Serial;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::access::{Denial, assert_denied, is_served};
+use kvorum_tests::access::{Denial, assert_denied, is_served, is_served_async};
 use kvorum_tests::cli::{run_cli, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
@@ -313,19 +313,17 @@ async fn revoked_member_is_isolated() {
     cluster.members[0].run_ok(&["cert", "revoke", &serial]);
 
     let revoked = Instant::now();
-    let cut_off_at = until_async(async || {
-        let attempt = Instant::now();
-        let response =
-            tokio::time::timeout(Duration::from_secs(2), isolated.call(put("k", "2"))).await;
-        match response {
-            Ok(Ok(_)) => Err("the member still accepts writes"),
-            _ => Ok(attempt),
-        }
+    until_async(async || {
+        let write = async || isolated.call(put("k", "2")).await;
+        let is_served = is_served_async(Denial::RejectedMember, write).await;
+        (!is_served)
+            .then_some(())
+            .ok_or("the member still accepts writes")
     })
     .await;
     println!(
-        "member certificate revoked: isolated after {:.3} s",
-        cut_off_at.saturating_duration_since(revoked).as_secs_f64()
+        "member certificate revoked: its writes are rejected after {:.3} s",
+        revoked.elapsed().as_secs_f64()
     );
 
     let rpc = admins[0]

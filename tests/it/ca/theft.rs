@@ -17,7 +17,7 @@ use kvorum_pki::{
     CertificateSubject, IssuingCa, KeyPair, KeyPairChain, Serial, TrustDomain, Validity,
 };
 use kvorum_storage::{RealDisk, StateStore, StateStoreOptions};
-use kvorum_tests::access::{Denial, is_served};
+use kvorum_tests::access::{Denial, assert_denied, is_served};
 use kvorum_tests::cli::{output, run_cli, succeeded, text, token_of};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
@@ -530,9 +530,10 @@ fn lockout_removes_a_running_leader_and_reaches_a_member_that_was_offline() {
     let renewed = cluster.members[1].issue(&dir.path().join("renewed"), "web", &[]);
     lock_out(&cluster.members[1], &[]);
 
-    // The peers reject its certificate, so it does not even learn of its removal.
-    let put = cluster.members[0].run_cli(&["ctl", "--command-timeout", "1s", "put", "k", "v"]);
-    assert!(!put.status.success(), "{}", text(&put));
+    // The peers reject its certificate, so it cannot write, whether or not it has learned of its removal.
+    assert_denied(Denial::RejectedMember, || {
+        succeeded(&cluster.members[0].run_cli(&["put", "k", "v"]))
+    });
 
     cluster.restart(3);
     let returned = &cluster.members[3];
