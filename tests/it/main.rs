@@ -28,6 +28,7 @@ mod offline;
 mod packaged;
 mod remote_admin;
 mod replace_etcd;
+mod slow_links;
 mod snapshot;
 mod start;
 mod storage;

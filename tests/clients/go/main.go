@@ -70,6 +70,13 @@ func main() {
 		}
 		return
 	}
+	if len(os.Args) == 3 && os.Args[1] == "bursts" {
+		if err := runBursts(os.Args[2]); err != nil {
+			fmt.Println(err)
+			os.Exit(1)
+		}
+		return
+	}
 	only := ""
 	if len(os.Args) == 4 && os.Args[1] == "only" {
 		only, os.Args = os.Args[2], os.Args[2:]
