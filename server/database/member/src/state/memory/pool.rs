@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::ledger::{ClaimId, ClientId, ConnectionId, Ledger};
-use super::progress::{ConnectionProgress, Transfer};
+use super::progress::{ConnectionProgress, Demand, Transfer};
 use super::usage::{MemoryUsage, Priority};
 
 /// Size up to which a request is not charged. Most stay below it.
@@ -122,14 +122,6 @@ impl MemoryPool {
         self.state.lock().ledger.waiting()
     }
 
-    pub(super) fn is_awaited(&self, connection: ConnectionId) -> bool {
-        self.state.lock().ledger.is_awaited(connection)
-    }
-
-    pub(super) fn buffer_waits(&self) -> u64 {
-        self.buffer_waits.load(Ordering::Relaxed)
-    }
-
     /// Returns the most that requests and buffers have held since the last call, in bytes.
     pub(super) fn take_peak_request_bytes(&self) -> usize {
         let buffer_bytes =
@@ -188,6 +180,16 @@ impl MemoryPool {
     }
 }
 
+impl Demand for MemoryPool {
+    fn is_awaited(&self, connection: ConnectionId) -> bool {
+        self.state.lock().ledger.is_awaited(connection)
+    }
+
+    fn buffer_waits(&self) -> u64 {
+        self.buffer_waits.load(Ordering::Relaxed)
+    }
+}
+
 /// The cache leaves half of the unused memory to what cannot wait for an eviction: entries that other members have
 /// proposed, and freed pages that the allocator has not returned yet.
 const fn cache_allowance(unused_bytes: usize) -> usize {
@@ -211,7 +213,9 @@ impl MemoryClient {
     /// Returns the same account, such that its requests count as those of one connection.
     #[must_use]
     pub fn on_connection(self: &Arc<Self>, progress: &Arc<ConnectionProgress>) -> Arc<Self> {
-        progress.pool.get_or_init(|| Arc::clone(&self.pool));
+        progress
+            .pool
+            .get_or_init(|| Arc::<MemoryPool>::clone(&self.pool));
 
         Arc::new(Self {
             pool: Arc::clone(&self.pool),

@@ -17,7 +17,6 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::ledger::ConnectionId;
-use super::pool::MemoryPool;
 
 /// Interval at which a connection with a transfer is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,12 +32,21 @@ const STALL_BYTES: u64 = 64 * 1024;
 )]
 pub struct Stalled;
 
+/// What others wait for in a pool.
+pub(super) trait Demand: std::fmt::Debug + Send + Sync {
+    /// Returns `true` if a request of another connection waits for memory that this one has reserved.
+    fn is_awaited(&self, connection: ConnectionId) -> bool;
+
+    /// Returns the number of times that any call has lacked buffers.
+    fn buffer_waits(&self) -> u64;
+}
+
 /// What one connection moves, and whether the member is waiting for it.
 #[derive(Debug)]
 pub struct ConnectionProgress {
     pub(super) id: ConnectionId,
     /// Set once the connection has an account.
-    pub(super) pool: OnceLock<Arc<MemoryPool>>,
+    pub(super) pool: OnceLock<Arc<dyn Demand>>,
     /// Number of times that it has lacked buffers which others hold.
     pub(super) buffer_waits: AtomicU64,
     /// Number of parts of large messages that it has transferred.
@@ -279,7 +287,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::state::memory::pool::MemoryClient;
+    use crate::state::memory::pool::{MemoryClient, MemoryPool};
 
     const MIB: usize = 1 << 20;
     const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -288,6 +296,7 @@ mod tests {
 
     /// A connection with an account in a pool of 8 MiB.
     struct Connection {
+        pool: Arc<MemoryPool>,
         user: Arc<MemoryClient>,
         memory: Arc<MemoryClient>,
         progress: Arc<ConnectionProgress>,
@@ -295,12 +304,14 @@ mod tests {
 
     impl Connection {
         fn new() -> Self {
-            Self::of(MemoryPool::new(8 * MIB, 0, WAIT_TIMEOUT, drop).client())
+            let pool = MemoryPool::new(8 * MIB, 0, WAIT_TIMEOUT, drop);
+            Self::of(&pool, pool.client())
         }
 
-        fn of(user: Arc<MemoryClient>) -> Self {
+        fn of(pool: &Arc<MemoryPool>, user: Arc<MemoryClient>) -> Self {
             let progress = ConnectionProgress::new();
             Self {
+                pool: Arc::clone(pool),
                 memory: user.on_connection(&progress),
                 user,
                 progress,
@@ -308,7 +319,7 @@ mod tests {
         }
 
         fn of_other_user(&self) -> Self {
-            Self::of(self.progress.pool.get().expect("it has a pool").client())
+            Self::of(&self.pool, self.pool.client())
         }
 
         /// Waits for most of the pool.
@@ -344,7 +355,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn stalled_connection_gives_way_to_another_of_any_user() {
         let stalled = Connection::new();
-        let sibling = Connection::of(Arc::clone(&stalled.user));
+        let sibling = Connection::of(&stalled.pool, Arc::clone(&stalled.user));
 
         for waiting in [sibling, stalled.of_other_user()] {
             let started = Instant::now();
