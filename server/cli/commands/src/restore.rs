@@ -239,7 +239,7 @@ impl RestoreArgs {
         if !self.json {
             let keys = plural(contents.keys, "key", "keys");
             return Ok(format!(
-                "The source is intact, and has {keys}. Nothing was restored.\n"
+                "The source can be restored, and has {keys}. Nothing was restored.\n"
             ));
         }
 

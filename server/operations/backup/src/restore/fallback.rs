@@ -5,8 +5,8 @@ use kvorum_member::StateRows;
 use super::error::{RestoreError, explain};
 use super::live_leases::state_after;
 use crate::backup_target::TargetError;
-use crate::catalog::RestorePlan;
-use crate::format::Entry;
+use crate::catalog::{Catalog, RestorePlan};
+use crate::format::{Entry, EntryKind};
 use crate::site::Site;
 
 /// A plan, with the states that it needs.
@@ -35,10 +35,12 @@ impl Selection {
         if let Some(entry) = plan.state {
             match site.rows(entry).await {
                 Ok(rows) => state = Some(rows),
-                // It was saved together with the snapshot, which has the users too.
-                Err(error @ TargetError::Altered(_)) if entry.order < plan.snapshot.order => {
+                Err(error @ TargetError::Altered(_))
+                    if repeats_snapshot(&site.catalog, plan.snapshot, entry) =>
+                {
                     warnings.push(format!(
-                        "{error}; using the users of the snapshot instead. Leases without keys may be missing"
+                        "{error}; using the users of the snapshot instead. Leases without keys may be missing, and so may \
+                         changes of users and roles in the last seconds of its upload"
                     ));
                     plan.state = None;
                 }
@@ -99,10 +101,64 @@ impl Selection {
     }
 }
 
+/// Returns `true` if `state` was saved with `snapshot`, and no other one during the upload. The snapshot has the users
+/// from the start of its upload, and another state may have changed them.
+fn repeats_snapshot(catalog: &Catalog, snapshot: Entry, state: Entry) -> bool {
+    let is_during_upload = |other: &Entry| other.time >= snapshot.time && other.order < state.order;
+    let mut states = catalog
+        .entries()
+        .filter(|other| other.kind == EntryKind::State);
+    snapshot.parent == state.link() && !states.any(is_during_upload)
+}
+
 /// Returns the warning for a restore that uses `plan` because of a `problem` with a later snapshot.
 pub(super) fn describe_fallback(problem: &str, plan: &RestorePlan) -> String {
     format!(
         "{problem}; using the earlier snapshot of {} and the changes since, which give the same revision",
         plan.snapshot.time
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_core::mvcc::HistoryPosition;
+    use kvorum_types::Timestamp;
+
+    use super::*;
+    use crate::format::TimelineId;
+
+    fn state(unix_ms: i64) -> Entry {
+        Entry {
+            order: unix_ms,
+            timeline: TimelineId(1),
+            kind: EntryKind::State,
+            revision: 1,
+            time: Timestamp::from_unix_ms(unix_ms),
+            end: HistoryPosition::default(),
+            parent: 0,
+            digest: 0,
+            tag: u128::from(unix_ms.unsigned_abs()) << 64,
+        }
+    }
+
+    #[test]
+    fn snapshot_replaces_its_state_unless_another_was_saved_during_the_upload() {
+        let (before, during, own) = (state(10), state(30), state(40));
+        let snapshot = Entry {
+            kind: EntryKind::Snapshot,
+            time: Timestamp::from_unix_ms(20),
+            parent: own.link(),
+            ..state(41)
+        };
+
+        let mut catalog = Catalog::default();
+        for entry in [before, own, snapshot, state(50)] {
+            catalog.add(entry);
+        }
+        assert!(repeats_snapshot(&catalog, snapshot, own));
+
+        catalog.add(during);
+        assert!(!repeats_snapshot(&catalog, snapshot, own));
+        assert!(!repeats_snapshot(&catalog, snapshot, during));
+    }
 }
