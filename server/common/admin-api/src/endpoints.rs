@@ -48,7 +48,7 @@ use crate::{
     StorageUsage, TrafficReport, UserChange, UsersResponse, WatchReport,
 };
 
-/// The member may have to wait for a remote backup target.
+/// The member may have to wait for a remote backup target, or for a copy of unsaved changes.
 const BACKUP_TIMEOUT_S: u64 = 300;
 /// A plan compares all selected keys before it responds.
 const PLAN_TIMEOUT_S: u64 = 600;
@@ -158,7 +158,7 @@ endpoints! {
     /// Adds a member to a cluster without the cluster CA
     AddMember: Post "/members/add" (AddMemberRequest) -> AddedMember;
     /// Replaces a member of a cluster without the cluster CA
-    ReplaceMember: Post "/members/replace" (MemberUrlsRequest) -> AddedMember;
+    ReplaceMember: Post "/members/replace" (MemberUrlsRequest) -> AddedMember, timeout_s(BACKUP_TIMEOUT_S);
     /// Sets the peer URLs of a member
     UpdateMember: Post "/members/update" (MemberUrlsRequest) -> Empty;
     /// Connects to members at new addresses, without a quorum
@@ -168,7 +168,7 @@ endpoints! {
     /// Promotes a learner to voter
     PromoteMember: Post "/members/promote" (ChangeMemberRequest) -> Empty;
     /// Removes a member permanently
-    RemoveMember: Post "/members/remove" (ChangeMemberRequest) -> RemovedMember;
+    RemoveMember: Post "/members/remove" (ChangeMemberRequest) -> RemovedMember, timeout_s(BACKUP_TIMEOUT_S);
     /// All that has access, to be confirmed for a lockout
     ReviewLockout: Get "/members/lockout/review" (ReviewQuery) -> LockoutReview;
     /// Removes a compromised member, and replaces all keys

@@ -1,6 +1,7 @@
 //! Cluster service: lists and changes the members.
 
 use kvorum_core::MemberId;
+use kvorum_member::Admission;
 use kvorum_proto::{AuditOperation, etcdserverpb::*};
 use tonic::{Request, Response};
 
@@ -72,8 +73,14 @@ impl Cluster for ServiceContext {
             // A member that has removed itself can no longer write to the audit log.
             let event = caller.audit_event((AuditOperation::MemberRemovalRequested, detail));
             audit::write(&self.handle, event).await;
-            let removing = self.handle.cluster().member_remove(caller.auth_info(), id);
-            removing.await.map_err(to_status)?
+
+            // Handing over the unsaved changes may outlast the client's deadline.
+            let (handle, by) = (self.handle.clone(), caller.auth_info().clone());
+            let removing = Admission::current().scope(async move {
+                let members = handle.cluster().member_remove(&by, id).await;
+                members.map_err(Into::into)
+            });
+            self.tasks.run(|_| removing).await?
         } else {
             let description = (AuditOperation::MemberRemoved, detail);
             let removing = self.run_audited(&caller, description, async move |handle, by| {

@@ -250,7 +250,17 @@ impl ClusterHandle<'_> {
             is_automatic: replacement.is_automatic,
             ..MemberChange::default()
         };
-        added(id.0, self.request_change(change).await?)
+
+        // A member asks for its own replacement only after it has lost its data, so it has nothing to hand over.
+        let replacing = Box::pin(self.request_change(change));
+        let members = if replacement.is_automatic {
+            replacing.await?
+        } else {
+            self.after_handover(replacement.old, replacing)
+                .await?
+                .members
+        };
+        added(id.0, members)
     }
 
     /// Transfers leadership to another member.

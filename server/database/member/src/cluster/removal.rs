@@ -48,13 +48,28 @@ impl ClusterHandle<'_> {
         self.handle
             .authorize(caller, &[RequiredPermission::RootRole])?;
 
+        let removal = self.remove_immediately(caller, id);
+        self.after_handover(id, Box::pin(removal)).await
+    }
+
+    /// Runs a `removal` of the member `id`, once another one has copied its unsaved changes or has failed to.
+    pub(super) async fn after_handover(
+        self,
+        id: MemberId,
+        removal: impl Future<Output = Result<Vec<pb::Member>, Error>>,
+    ) -> Result<Removal, Error> {
         let (lost, prepared) = oneshot::channel();
         let planned = PlannedRemoval { member: id, lost };
         drop(self.handle.shared.planned_removals.push(planned));
-        let lost = prepared.await.unwrap_or_default();
+        let mut lost = prepared.await.unwrap_or_default();
 
-        let members = self.remove_immediately(caller, id).await?;
+        // A member that has removed itself can no longer write to the audit log.
         let mut loss = None;
+        if let Some(revisions) = lost.take_if(|_| id == self.handle.identity().member_id) {
+            loss = Some(self.report_loss(id, revisions).await);
+        }
+
+        let members = removal.await?;
         if let Some(revisions) = lost {
             loss = Some(self.report_loss(id, revisions).await);
         }
@@ -81,12 +96,12 @@ impl ClusterHandle<'_> {
             member = %id,
             from_revision = first,
             to_revision = last,
-            "removed a member that may have had the only copy of unsaved changes"
+            "a leaving member may have the only copy of unsaved changes"
         );
 
         let identity = self.handle.identity();
         let loss = format!(
-            "revisions {first} to {last} may be missing from the backups: they were not saved when member {id} was removed, \
+            "revisions {first} to {last} may be missing from the backups: they were not saved before the removal of member {id}, \
              and no reachable member could keep them"
         );
         let event = AuditEvent {
@@ -97,10 +112,7 @@ impl ClusterHandle<'_> {
             ..AuditEvent::default()
         };
 
-        // A member that has removed itself can no longer write to the audit log.
-        if id != identity.member_id
-            && let Err(error) = self.handle.audit(event).await
-        {
+        if let Err(error) = self.handle.audit(event).await {
             warn!(%error, "failed to write audit event");
         }
         loss

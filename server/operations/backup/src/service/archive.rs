@@ -264,12 +264,12 @@ impl Archive {
         added.is_ok()
     }
 
-    /// Returns the revisions from the first to the last that the backups may lack, and that this member does not have.
-    fn lacking(&self) -> Option<RangeInclusive<i64>> {
+    /// Returns the revisions that the backups may lack, and that are no longer in the store.
+    pub(super) fn compacted_unsaved(&self) -> Option<RangeInclusive<i64>> {
         // Without a snapshot, changes are of no use.
         let inventory = last_known_inventory(&self.handle)?;
         let offered_to = inventory.ranges.first()?.to_revision;
-        let mut first = offered_to.max(saved_revision(&self.handle)) + 1;
+        let first = offered_to.max(saved_revision(&self.handle)) + 1;
         let mut last = self.handle.maintenance().removed_to();
 
         // A restored or recovered cluster needs a new snapshot, and only completes the timeline of its predecessor.
@@ -277,7 +277,12 @@ impl Archive {
         if inventory.cluster_id.is_some_and(|id| id != own_id) {
             last = last.min(self.replaced_clusters().last()?.revision);
         }
+        (first <= last).then_some(first..=last)
+    }
 
+    /// Returns the revisions from the first to the last that the backups may lack, and that this member does not have.
+    fn lacking(&self) -> Option<RangeInclusive<i64>> {
+        let (mut first, mut last) = self.compacted_unsaved()?.into_inner();
         let spool = &self.local.lock().spool;
         while let Some((_, end)) = spool.find(first) {
             first = end + 1;

@@ -146,12 +146,20 @@ impl BackupService {
         &self,
         copy_time: Duration,
     ) -> Result<Option<RangeInclusive<i64>>, BackupError> {
-        let running = self.0.archive.lock().clone();
-        let running = running.and_then(|(archive, runtime)| Some((archive.upgrade()?, runtime)));
-        let (archive, runtime) = running.ok_or(BackupError::NotKeeping)?;
-
+        let (archive, runtime) = self.archive().ok_or(BackupError::NotKeeping)?;
         let collect = async move { archive.collect_unsaved(copy_time).await };
         Ok(runtime.spawn(collect).await??)
+    }
+
+    /// Returns the revisions that the backups may lack, and that are no longer in this member's store.
+    #[must_use]
+    pub fn compacted_unsaved(&self) -> Option<RangeInclusive<i64>> {
+        self.archive()?.0.compacted_unsaved()
+    }
+
+    fn archive(&self) -> Option<(Arc<Archive>, Handle)> {
+        let (archive, runtime) = self.0.archive.lock().clone()?;
+        Some((archive.upgrade()?, runtime))
     }
 
     /// Checks the settings that would be effective after a change, without any I/O.
