@@ -33,8 +33,10 @@ impl From<BackupFile> for FileId {
 #[serde(rename_all = "snake_case")]
 enum Fault {
     Truncated,
-    /// It has another digest, or cannot be read.
+    /// It has another digest.
     Altered,
+    /// It could not be read, which may end by itself.
+    Unreadable,
     /// It has grown since it was found altered, so it must be read again.
     Replaced,
 }
@@ -79,8 +81,8 @@ impl KnownFiles {
         let mut state = self.0.lock();
         let largest = state.sizes.get(&id).copied().unwrap_or(0);
         let fault = match state.faults.remove(&id) {
-            Some(Fault::Altered) if bytes > largest => Some(Fault::Replaced),
-            Some(fault @ (Fault::Altered | Fault::Replaced)) => Some(fault),
+            Some(Fault::Altered | Fault::Unreadable) if bytes > largest => Some(Fault::Replaced),
+            Some(fault @ (Fault::Altered | Fault::Unreadable | Fault::Replaced)) => Some(fault),
             Some(Fault::Truncated) | None => (bytes < largest).then_some(Fault::Truncated),
         };
 
@@ -105,6 +107,10 @@ impl KnownFiles {
 
     pub(crate) fn set_altered(&self, file: BackupFile) {
         self.0.lock().faults.insert(file.into(), Fault::Altered);
+    }
+
+    pub(crate) fn set_unreadable(&self, file: BackupFile) {
+        self.0.lock().faults.insert(file.into(), Fault::Unreadable);
     }
 
     pub(crate) fn forget(&self, file: BackupFile) {
@@ -138,6 +144,10 @@ impl KnownFiles {
     /// Returns `true` if a corrupt file may have been replaced by an intact one.
     pub(crate) fn is_replaced(&self, file: BackupFile) -> bool {
         self.0.lock().faults.get(&file.into()) == Some(&Fault::Replaced)
+    }
+
+    pub(crate) fn is_unreadable(&self, file: BackupFile) -> bool {
+        self.0.lock().faults.get(&file.into()) == Some(&Fault::Unreadable)
     }
 
     /// Returns the corrupt files other than the empty ones: the snapshots and then the entries, each newest first.

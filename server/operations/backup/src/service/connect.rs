@@ -257,9 +257,6 @@ impl BackupTask {
         let Some(findings) = self.inspection.collect(writer).await else {
             return;
         };
-        if findings.has_ended_round {
-            self.last_round = Some(self.handle.time().now);
-        }
         self.record_integrity().await;
 
         match findings.comparison {

@@ -1,8 +1,9 @@
 //! Notices files that have disappeared from the target, or are corrupt. It runs beside the writer.
 //!
 //! The files that the latest restore starts and ends with are looked up every minute, and all that it needs are read again in
-//! rounds; see `rereading`. All files are listed if one of those is missing or corrupt, after a start, with each requested
-//! snapshot, and daily. A listing leaves out the corrupt files, and what that costs is for `losses` to say.
+//! rounds; see `rereading`. Between two rounds, the new ones are read hourly. All files are listed if one of those is missing or
+//! corrupt, after a start, with each requested snapshot, and daily. A listing leaves out the corrupt files, and what that
+//! costs is for `losses` to say.
 
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
@@ -12,7 +13,7 @@ use kvorum_types::Timestamp;
 use tokio::task::JoinHandle;
 use tracing::{debug, warn};
 
-use super::rereading::{Rereading, RoundCost};
+use super::rereading::{ROUND_INTERVAL_MIN, Rereading, RoundCost, within_budget};
 use super::writer::Writer;
 use crate::backup_target::{BackupTarget, NameRange, TargetError};
 use crate::catalog::{Comparison, FileIndex};
@@ -25,7 +26,7 @@ const FULL_LISTING_INTERVAL: Duration = Duration::from_hours(24);
 #[derive(Clone, Copy)]
 pub(super) struct RoundSchedule {
     pub(super) now: Timestamp,
-    /// End of the last round of any member.
+    /// Start of the last round of any member. An interrupted one counts, or restarts would repeat its download without end.
     pub(super) last_round: Timestamp,
     pub(super) snapshot_interval: Duration,
 }
@@ -34,7 +35,6 @@ pub(super) struct RoundSchedule {
 pub(super) struct Findings {
     /// How the files differ from the writer's catalog, if they were listed.
     pub(super) comparison: Option<Comparison>,
-    pub(super) has_ended_round: bool,
 }
 
 /// The files that were listed, or `None` if no listing was needed.
@@ -49,7 +49,10 @@ pub(super) struct Inspection {
     next_listing: Instant,
     /// Whether no round has been considered since the start or the last request.
     is_first: bool,
-    is_in_round: bool,
+    /// When the files that are newer than the last round are read next.
+    next_new_files: Instant,
+    /// Order of the last of those that was read.
+    read_to: i64,
     /// Whether an administrator may have repaired the corrupt files.
     is_requested: bool,
 }
@@ -62,7 +65,8 @@ impl Default for Inspection {
             next_start: Instant::now(),
             next_listing: Instant::now(),
             is_first: true,
-            is_in_round: false,
+            next_new_files: Instant::now() + ROUND_INTERVAL_MIN,
+            read_to: 0,
             is_requested: false,
         }
     }
@@ -80,7 +84,6 @@ impl Inspection {
             job.abort();
         }
         self.rereading = Rereading::default();
-        self.is_in_round = false;
     }
 
     /// Makes a listing of all files due, and reads the corrupt ones again.
@@ -94,26 +97,40 @@ impl Inspection {
         self.next_start = Instant::now();
     }
 
+    /// Lets an hour, or a day, pass for everything but the rounds.
+    #[cfg(test)]
+    pub(super) fn skip_to(&mut self, is_next_day: bool) {
+        self.next_new_files = Instant::now();
+        if is_next_day {
+            self.next_listing = Instant::now();
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_idle(&self) -> bool {
+        self.job.is_none() && self.rereading.is_done()
+    }
+
     pub(super) fn is_due(&self) -> bool {
         self.job.is_none() && self.next_start <= Instant::now()
     }
 
-    /// Starts an inspection. Without a `schedule`, no round begins.
+    /// Starts an inspection. Without a `schedule`, no round begins. Returns `true` if one does.
     pub(super) fn start(
         &mut self,
         writer: &Writer,
         key: &BackupKey,
         schedule: Option<RoundSchedule>,
-    ) {
+    ) -> bool {
         let now = Instant::now();
 
         // A due listing comes first, because its result must not wait for a round.
         let is_listing_due = self.next_listing <= now;
         let needed = writer.latest_files();
         let (folder, key) = (writer.site.folder.clone(), key.clone());
-        if !is_listing_due && let Some(schedule) = schedule {
-            self.begin_round(&folder, &needed, schedule);
-        }
+        let schedule = schedule.filter(|_| !is_listing_due && self.rereading.is_done());
+        let begins_round =
+            schedule.is_some_and(|schedule| self.queue_files(&folder, &needed, schedule));
         self.next_start = now + LOOKUP_INTERVAL;
 
         let ends = Vec::from_iter(needed.first().into_iter().chain(needed.last()));
@@ -137,18 +154,30 @@ impl Inspection {
                 }
 
                 let (index, mut corrupt) = list(&folder, &key, index).await?;
-                corrupt.retain(|entry| is_requested || folder.known().is_replaced(entry.content()));
+                corrupt.retain(|entry| {
+                    let (known, file) = (folder.known(), entry.content());
+                    is_requested
+                        || known.is_replaced(file)
+                        || (is_listing_due && known.is_unreadable(file))
+                });
                 rereading.add(corrupt);
                 Ok(Some(index))
             };
             let listed = inspect.await;
             (rereading, listed)
         }));
+        begins_round
     }
 
-    fn begin_round(&mut self, folder: &BackupTarget, needed: &[Entry], schedule: RoundSchedule) {
-        let Some(snapshot) = needed.first().filter(|_| !self.is_in_round) else {
-            return;
+    /// Queues all `needed` files if a round is due, and returns `true` then. Otherwise queues the unread ones, once an hour.
+    fn queue_files(
+        &mut self,
+        folder: &BackupTarget,
+        needed: &[Entry],
+        schedule: RoundSchedule,
+    ) -> bool {
+        let Some((snapshot, later)) = needed.split_first() else {
+            return false;
         };
 
         // The snapshot was read when it was saved. The distance, because the clock may have been set back.
@@ -157,10 +186,22 @@ impl Inspection {
         let cost = RoundCost::of(folder, needed);
         let is_due = since_round.min(since_snapshot) >= cost.interval(schedule.snapshot_interval);
 
-        if (std::mem::take(&mut self.is_first) && cost.is_small()) || is_due {
-            self.rereading.add(needed.iter().copied());
-            self.is_in_round = true;
-        }
+        let begins_round = (std::mem::take(&mut self.is_first) && cost.is_small()) || is_due;
+        let files = if begins_round {
+            needed.to_vec()
+        } else if self.next_new_files <= Instant::now() {
+            // An order is the time at which the file was written.
+            let read_to = self.read_to.max(schedule.last_round.unix_ms());
+            let unread = later.iter().filter(|entry| entry.order > read_to);
+            within_budget(folder, unread.copied().collect())
+        } else {
+            return false;
+        };
+
+        self.next_new_files = Instant::now() + ROUND_INTERVAL_MIN;
+        self.read_to = files.last().map_or(self.read_to, |entry| entry.order);
+        self.rereading.add(files);
+        begins_round
     }
 
     /// Returns the result of an inspection that has ended.
@@ -172,10 +213,7 @@ impl Inspection {
         };
         self.rereading = rereading;
 
-        let mut findings = Findings {
-            has_ended_round: self.rereading.is_done() && std::mem::take(&mut self.is_in_round),
-            comparison: None,
-        };
+        let mut findings = Findings { comparison: None };
         match listed {
             Ok(Some(files)) => {
                 let now = Instant::now();

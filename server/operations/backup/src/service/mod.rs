@@ -65,7 +65,7 @@ use crate::backup_target::{BackupTarget, KnownFiles};
 use crate::catalog::CatalogSummary;
 use crate::format::{BackupFile, Entry, undated_row};
 use archive::Archive;
-use backoff::Backoff;
+use backoff::{Backoff, Replacements};
 pub use config::{BackupConfig, HostConfig, S3Environment};
 pub use error::BackupError;
 pub use handle::{BackupService, CheckError};
@@ -108,6 +108,7 @@ struct SnapshotUpload {
     is_missing: bool,
     /// Separate from the target's backoff, as snapshots can fail while the target works.
     backoff: Backoff,
+    replacements: Replacements,
 }
 
 /// State of the backup service on one member.
@@ -136,7 +137,7 @@ struct BackupTask {
     inspection: Inspection,
     /// What is known about the content of the files, once this member has opened the target as their writer.
     known_files: Option<Arc<KnownFiles>>,
-    /// When this member has last ended a round of reading them.
+    /// When this member has last begun a round of reading them.
     last_round: Option<Timestamp>,
     access: AccessCheck,
     /// Whether this member was responsible for backups at the last tick.
@@ -280,7 +281,10 @@ impl BackupTask {
 
         if let Some(timeline) = self.timeline.as_ref().filter(|_| self.inspection.is_due()) {
             let schedule = self.round_schedule();
-            self.inspection.start(&timeline.writer, &self.key, schedule);
+            if self.inspection.start(&timeline.writer, &self.key, schedule) {
+                self.last_round = Some(self.handle.time().now);
+                self.record_integrity().await;
+            }
         }
     }
 
@@ -449,7 +453,11 @@ impl BackupTask {
         timeline.saved_state = Some(rows);
         self.own_head = writer.head;
         self.snapshot.uploaded = None;
-        self.snapshot.is_missing = false;
+        let is_replacement =
+            std::mem::take(&mut self.snapshot.is_missing) || timeline.snapshots.is_empty();
+        self.snapshot
+            .replacements
+            .saved(is_replacement, self.config.interval);
         self.snapshot.backoff = Backoff::default();
         self.status.succeeded(BackupStep::Snapshot);
         let file = writer
@@ -486,7 +494,9 @@ impl BackupTask {
         let is_needed = self.status.is_failing(BackupStep::Snapshot)
             || self.snapshot.is_missing
             || !timeline.snapshots.iter().any(is_recent);
-        let is_due = is_needed && self.snapshot.backoff.has_elapsed();
+        let is_due = is_needed
+            && self.snapshot.backoff.has_elapsed()
+            && self.snapshot.replacements.remaining().is_zero();
 
         if is_requested || is_due {
             let folder = timeline.writer.site.folder.clone();

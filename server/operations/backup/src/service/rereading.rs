@@ -10,7 +10,7 @@ use crate::format::{BackupFile, Digest, Entry};
 
 /// Average download that the rounds may cause, in bytes per [`ROUND_INTERVAL_MIN`].
 const BUDGET_BYTES: u64 = 1 << 20;
-const ROUND_INTERVAL_MIN: Duration = Duration::from_hours(1);
+pub(super) const ROUND_INTERVAL_MIN: Duration = Duration::from_hours(1);
 /// What a request costs beside its file, in bytes.
 const REQUEST_BYTES: u64 = 2 << 10;
 /// Number of consecutive failures after which a file counts as corrupt, if the target has served another file each time.
@@ -36,6 +36,19 @@ impl RoundCost {
         let budgets = u32::try_from(self.0.div_ceil(BUDGET_BYTES)).unwrap_or(u32::MAX);
         (ROUND_INTERVAL_MIN * budgets).min(snapshot_interval / 2)
     }
+}
+
+/// Returns the first of `entries` that fit into the budget together. One that exceeds it alone is left to the rounds.
+pub(super) fn within_budget(folder: &BackupTarget, mut entries: Vec<Entry>) -> Vec<Entry> {
+    let mut total = RoundCost(0);
+    entries.retain(|entry| {
+        let cost = RoundCost::of(folder, &[*entry]);
+        if cost.is_small() {
+            total.0 += cost.0;
+        }
+        cost.is_small() && total.is_small()
+    });
+    entries
 }
 
 /// Progress within one file. It outlasts an error, so that a bad link does not download a large snapshot many times.
@@ -109,11 +122,13 @@ impl Rereading {
                 }
                 Err(error) => {
                     self.first.failures += u32::from(serves_other(folder, file, others).await);
-                    if self.first.failures < FAILURES_MAX {
+                    // A known fault must not hold up the other files.
+                    let is_unchanged = had_fault && self.first.offset == 0;
+                    if self.first.failures < if is_unchanged { 1 } else { FAILURES_MAX } {
                         return Err(error);
                     }
                     error!(%error, "backup file is unreadable");
-                    known.set_altered(file);
+                    known.set_unreadable(file);
                     !had_fault
                 }
             };

@@ -404,11 +404,16 @@ impl Writer {
         let mut should_pause =
             || std::mem::replace(&mut has_progress, true) && started.elapsed() >= time_limit;
 
+        // A corrupt file may be repaired, so it stays until an intact snapshot has superseded it.
+        let times = self.snapshots().into_iter().map(|snapshot| snapshot.time);
+        let base = times.filter(|time| *time <= since).max();
+
         loop {
             let mut expired = self.site.catalog.expired(since, now);
             let unlisted = self.site.catalog.keep_listed(&mut expired);
-            let corrupt = self.site.corrupt.iter();
-            expired.extend(corrupt.filter(|file| file.time() < since));
+            expired.extend(self.site.corrupt.iter().filter(|file| {
+                Some(file.time()) < base || (file.time() < since && self.is_abandoned(**file))
+            }));
 
             // A file that outlasts a later one would be cut off from its chain, so each deletion waits for the previous
             // one.
@@ -430,6 +435,18 @@ impl Writer {
                 Some(orders) => self.site.expand(key, &orders).await?,
             }
         }
+    }
+
+    /// Returns `true` if a corrupt file is an empty snapshot that no entry names, as an upload may leave it.
+    fn is_abandoned(&self, file: BackupFile) -> bool {
+        // Only the empty ones of the corrupt files have no recorded fault.
+        matches!(file, BackupFile::Snapshot(_))
+            && !self.site.folder.known().has_fault(file)
+            && self
+                .site
+                .catalog
+                .entries()
+                .all(|entry| entry.content() != file)
     }
 
     fn next_entry(&self, history: &impl History, kind: EntryKind) -> Entry {

@@ -46,6 +46,11 @@ fn latest_files(task: &BackupTask) -> Vec<Entry> {
     timeline.map_or_else(Vec::new, |timeline| timeline.writer.latest_files())
 }
 
+/// Returns `true` if the task has ended a round of reading.
+fn has_read(task: &BackupTask) -> bool {
+    task.last_round.is_some() && task.inspection.is_idle()
+}
+
 async fn save_change(host: &Host, task: &mut BackupTask) {
     commit(&host.handle, vec![put("key", 100)]).await;
     task.next_changes = Instant::now();
@@ -57,11 +62,12 @@ async fn save_change(host: &Host, task: &mut BackupTask) {
 /// Ticks, without the pauses between inspections, until the task meets a condition.
 async fn inspect_until(task: &mut BackupTask, condition: impl Fn(&BackupTask) -> bool) {
     for _ in 0..3000 {
-        task.inspection.skip_wait();
-        task.tick().await;
+        task.collect_inspection().await;
         if condition(task) {
             return;
         }
+        task.inspection.skip_wait();
+        task.tick().await;
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     panic!("{:?}", task.service.state());
@@ -107,7 +113,7 @@ async fn assert_repairs(fault: Fault, choose: fn(&[Entry]) -> Option<&Entry>) {
     let is_repaired = |task: &BackupTask| {
         let files = latest_files(task);
         let is_complete = host.report().archived_revision == revision;
-        task.last_round.is_some() && is_complete && !files.is_empty() && !files.contains(&corrupt)
+        has_read(task) && is_complete && !files.is_empty() && !files.contains(&corrupt)
     };
     let case = format!("{fault:?} {corrupt}");
 
@@ -193,6 +199,64 @@ async fn corrupt_file_counts_again_once_it_is_put_back_and_expires_otherwise() {
 
     assert!(host.service.request_snapshot());
     inspect_until(&mut task, |_| fs::metadata(&path).is_err()).await;
+    host.member.stop();
+}
+
+#[tokio::test]
+async fn change_log_after_the_last_round_is_read_within_an_hour() {
+    let dir = TempDir::new();
+    let host = Host::start(&dir).await;
+    let mut task = host.back_up().await;
+    inspect_until(&mut task, has_read).await;
+    let last_round = task.last_round;
+    save_change(&host, &mut task).await;
+
+    let files = latest_files(&task);
+    let file = files.iter().rfind(is_changes).expect("exists").content();
+    let folder = host.service.folder().expect("is open");
+    Fault::BitFlip.apply(&folder.location(file));
+
+    task.inspection.skip_to(false);
+    inspect_until(&mut task, |_| folder.known().has_fault(file)).await;
+    assert_eq!(task.last_round, last_round);
+    host.member.stop();
+}
+
+#[tokio::test]
+async fn unreadable_file_counts_again_after_the_daily_listing() {
+    let dir = TempDir::new();
+    let host = Host::start(&dir).await;
+    let mut task = host.back_up().await;
+    inspect_until(&mut task, has_read).await;
+
+    let file = latest_files(&task)[0].content();
+    let folder = host.service.folder().expect("is open");
+    folder.known().set_unreadable(file);
+
+    task.inspection.skip_to(true);
+    inspect_until(&mut task, |_| !folder.known().has_fault(file)).await;
+    assert!(fs::exists(folder.location(file)).expect("can tell"));
+    host.member.stop();
+}
+
+#[tokio::test]
+async fn only_snapshot_is_not_deleted_while_it_is_corrupt() {
+    let dir = TempDir::new();
+    let mut host = Host::start(&dir).await;
+    let task = host.back_up().await;
+    let folder = host.service.folder().expect("is open");
+    let path = folder.location(latest_files(&task)[0].content());
+    drop(task);
+
+    Fault::Truncated.apply(&path);
+    host.config.retention = Duration::ZERO;
+    let mut task = host.new_task();
+    task.connect().await;
+    let writer = &task.timeline.as_ref().expect("is open").writer;
+    assert_eq!(writer.site.corrupt.len(), 1);
+
+    task.prune().await;
+    assert!(fs::exists(&path).expect("can tell"));
     host.member.stop();
 }
 
