@@ -100,14 +100,12 @@ async fn catch_up(
         .map_or(0, |time| (time - OVERLAP).unsigned_s());
 
     if progress.connection != Some(connection) {
+        // A peer that is starting, stopping or busy does not respond in time.
         let fetching = async {
             let fetched = fetch(admin, peer, since_unix_s).await;
-            fetched.map_err(|error| Failure::Error(format!("member {peer}: {error}")))
+            fetched.map_err(|error| Failure::Transient(format!("member {peer}: {error}")))
         };
-        // A peer that is starting or stopping fails once.
-        let is_first = !progress.backoff.is_failing();
-        let fetched = progress.backoff.attempt(fetching).await;
-        fetched.map_err(|failure| failure.expected_if(is_first))?;
+        progress.backoff.attempt(fetching).await?;
     }
 
     progress.connection = Some(connection);
