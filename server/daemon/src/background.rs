@@ -7,6 +7,7 @@ use kvorum_admin::health::forced_recovery::RecoveryCompletion;
 use kvorum_admin::history_exchange::HistoryExchange;
 use kvorum_admin::notifications::HealthPings;
 use kvorum_admin::{Admin, health, notifications, queries, unsaved_changes};
+use kvorum_admin::sections::Sections;
 use kvorum_member::auto_compaction::{CompactionForDisk, ScheduledCompaction};
 use kvorum_member::duty::{self, Duty};
 use kvorum_member::{
@@ -48,7 +49,12 @@ pub(crate) fn start(
 
     // The configuration file.
     let (attempted, applications_attempted) = watch::channel(false);
-    spawn(member, DeclaredApplications::new(admin, attempted));
+    let (has_reported, reported) = watch::channel(false);
+    spawn(member, Sections::new(admin.clone(), has_reported));
+    spawn(
+        member,
+        DeclaredApplications::new(admin, reported, attempted),
+    );
     spawn(member, DeclaredUsers::new(admin.clone()));
 
     // Health and history.

@@ -5,9 +5,10 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use kvorum_admin::{DeclaredApplication, DeclaredUser};
+use kvorum_admin::{DeclaredApplication, DeclaredChannels, DeclaredUser};
 use kvorum_admin_api::SettingReport;
 use kvorum_member::SettingsHandle;
+use kvorum_notify::Channels;
 use kvorum_peer::PeerTls;
 use kvorum_pki::recovery_key::BackupKey;
 use kvorum_pki::{CertificateChain, ReloadableTls, Validity, text_file};
@@ -39,6 +40,8 @@ pub(crate) struct LiveSettings<'a> {
     reports: watch::Sender<Arc<[SettingReport]>>,
     applications: watch::Sender<Vec<DeclaredApplication>>,
     users: watch::Sender<Vec<DeclaredUser>>,
+    channels: watch::Sender<DeclaredChannels>,
+    site_channels: watch::Sender<Option<Channels>>,
     /// TLS configuration of the peer port, if it uses the cluster CA.
     peers: Option<PeerTls>,
     /// Certificate files as last seen.
@@ -64,6 +67,8 @@ impl<'a> LiveSettings<'a> {
             console: None,
             applications: watch::Sender::new(settings.applications.clone()),
             users: watch::Sender::new(settings.users.clone()),
+            channels: watch::Sender::new(settings.channels.clone()),
+            site_channels: watch::Sender::new(None),
             peers: issued.map(|manager| manager.listeners.peer.clone()),
             reports: watch::Sender::new(settings.effective().into()),
             files: certificate_files(settings),
@@ -101,6 +106,16 @@ impl<'a> LiveSettings<'a> {
         self.users.subscribe()
     }
 
+    /// Subscribes to the declared channels.
+    pub(crate) fn channels(&self) -> watch::Receiver<DeclaredChannels> {
+        self.channels.subscribe()
+    }
+
+    /// Returns where to publish the channels that take the place of this file's.
+    pub(crate) fn site_channels(&self) -> watch::Sender<Option<Channels>> {
+        self.site_channels.clone()
+    }
+
     /// Subscribes to the effective settings.
     pub(crate) fn reports(&self) -> watch::Receiver<Arc<[SettingReport]>> {
         self.reports.subscribe()
@@ -109,7 +124,8 @@ impl<'a> LiveSettings<'a> {
     /// Applies the log level and publishes the effective settings. Call it after a reload, and when a cluster setting
     /// has changed.
     pub(crate) fn merge_cluster_settings(&mut self, cluster: &SettingsHandle) {
-        cluster.set_local(self.current.local_settings());
+        let site_channels = self.site_channels.borrow().clone();
+        cluster.set_local(self.current.local_settings(site_channels.as_ref()));
         let view = cluster.view();
 
         let problems = Some(self.problems.join("; ")).filter(|text| !text.is_empty());
@@ -214,6 +230,7 @@ impl<'a> LiveSettings<'a> {
         }
         self.applications.send_replace(new.applications.clone());
         self.users.send_replace(new.users.clone());
+        self.channels.send_replace(new.channels.clone());
 
         self.problems.clone_from(&new.disabled);
         self.current.apply_reloaded(&new);

@@ -114,6 +114,8 @@ pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExi
             settings: live.reports(),
             applications: live.applications(),
             users: live.users(),
+            channels: live.channels(),
+            site_channels: live.site_channels(),
             health: HealthResults::default(),
             login_url: console_url.clone().filter(|_| has_login),
             console_url,

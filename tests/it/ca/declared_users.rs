@@ -21,7 +21,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use serde_json::json;
 
-use super::formation::{configure, new_host, path, wait_status, wipe};
+use super::formation::{as_shop, configure, new_host, path, wait_status, wipe};
 
 const CONSOLE: [&str; 3] = [
     "--listen-console-url=http://127.0.0.1:0",
@@ -134,7 +134,7 @@ fn sections(users: &[&User]) -> String {
     users.iter().map(|user| &*user.section).collect()
 }
 
-fn write_file(host: &Member, content: &str) {
+pub(super) fn write_file(host: &Member, content: &str) {
     let new = path(host, "kvorum.toml.new");
     write_private(&new, content.as_bytes());
     fs::rename(new, path(host, "kvorum.toml")).expect("the directory is writable");
@@ -220,12 +220,16 @@ fn one_key_works_at_two_sites_until_its_section_is_deleted() {
     }
     assert_denied(Denial::Session, || use_session(&hosts[1]));
     assert!(carol.is_accepted(&other_site) && deploy.is_accepted(&hosts[1]));
-    wait_status(&hosts[1], &["User declared differently", "deleted on a"]);
+    wait_status(
+        &hosts[1],
+        &["[users.carol] is not in effect, and is missing on a."],
+    );
 
-    // The spare has reported its file once it names the difference.
+    // The spare has reported its file once its application has a certificate.
     wipe(&mut hosts[2]);
+    fs::remove_dir_all(path(&hosts[2], "shop")).expect("exists");
     hosts[2].spawn();
-    hosts[2].wait_log(|line| line.contains("the section was deleted on a"));
+    until(|| as_shop(&hosts[2], &["get", "/shop/"]));
     assert!(hosts.iter().all(|host| !carol.is_accepted(host)));
     assert!(monitor.is_accepted(&hosts[2]));
 

@@ -163,11 +163,6 @@ fn hosts_form_one_cluster_and_a_swapped_host_rejoins() {
         1
     );
 
-    // Otherwise, a typo on a follower would stay unnoticed until a failover applies it.
-    configure(&hosts[0], &hosts, "/shpo/", more);
-    hosts[0].process().signal(Signal::HUP);
-    wait_status(&hosts[2], &["/shpo/", "differs from the leader's file"]);
-
     for host in &hosts {
         configure(host, &hosts, "/store/", more);
         host.process().signal(Signal::HUP);

@@ -38,10 +38,11 @@ mod revocation;
 mod rotation;
 mod secret_leaks;
 mod secrets;
+pub(crate) mod sections;
 mod self_replacement;
 mod shared_name;
 mod strict_chain;
-pub(crate) mod theft;
+mod theft;
 mod withheld_access;
 
 use std::process::Output;

@@ -6,10 +6,11 @@
 use std::fmt;
 
 use aws_lc_rs::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use aws_lc_rs::hmac;
 use zeroize::Zeroizing;
 
 use crate::PkiError;
-use crate::age_keys::{DecryptionKeys, PrivateKey, PublicKey};
+use crate::age_keys::{DecryptionKeys, PrivateKey, PublicKey, derive_bytes};
 
 const VERSION: u8 = 1;
 
@@ -65,6 +66,18 @@ impl ClusterKey {
             .chunks(KEY_BYTES)
             .map(|key| PrivateKey::derive(key, "backup reader"));
         DecryptionKeys::new(keys.collect())
+    }
+
+    /// Returns a digest (HMAC-SHA-256) by which members compare a secret, and with which no one else can test guesses. It uses
+    /// the first generation, so it never changes.
+    #[must_use]
+    pub fn digest(&self, secret: &[u8]) -> Vec<u8> {
+        let first = &self.0[self.0.len() - KEY_BYTES..];
+        let key = hmac::Key::new(
+            hmac::HMAC_SHA256,
+            &*derive_bytes(first, "digest of a secret"),
+        );
+        hmac::sign(&key, secret).as_ref().to_vec()
     }
 
     /// Returns a cipher for each generation, newest first.

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use kvorum_admin::declared_users::{self, UserAccess};
-use kvorum_admin::{DeclaredApplication, DeclaredUser, KeyGroup};
+use kvorum_admin::{DeclaredApplication, DeclaredChannels, DeclaredUser, KeyGroup};
 use kvorum_admin_api::Secret;
 use kvorum_admin_api::applications::{GrantAccessRequest, KeyScope, Prefixes};
 use kvorum_admin_api::notifications::{
@@ -207,7 +207,7 @@ fn check_group(
 }
 
 /// Returns the valid channels, with the credentials from their files. A file that cannot be read disables its channel.
-pub(super) fn channels(parser: &mut ConfigParser) -> Channels {
+pub(super) fn channels(parser: &mut ConfigParser) -> DeclaredChannels {
     let read = |path: Option<PathBuf>| {
         path.map(|path| read_secret(&path).map(|text| Secret(text.to_string())))
             .transpose()
@@ -215,6 +215,7 @@ pub(super) fn channels(parser: &mut ConfigParser) -> Channels {
 
     let mut channels = Channels::default();
     let mut unreadable = Vec::new();
+    let mut reasons = Vec::new();
     for_each_table(parser, NOTIFICATIONS, |name, _, table: ChannelTable| {
         if table.url.is_some() && table.url_file.is_some() {
             return Err("set either url or url-file".into());
@@ -223,7 +224,8 @@ pub(super) fn channels(parser: &mut ConfigParser) -> Channels {
         let (secret_url, secret) = match (read(table.url_file), read(table.token_file)) {
             (Ok(url), Ok(token)) => (url, token),
             (Err(error), _) | (_, Err(error)) => {
-                unreadable.push(format!("{NOTIFICATIONS}.{name} is disabled: {error}"));
+                reasons.push(format!("{NOTIFICATIONS}.{name} is disabled: {error}"));
+                unreadable.push(name);
                 return Ok(());
             }
         };
@@ -248,10 +250,13 @@ pub(super) fn channels(parser: &mut ConfigParser) -> Channels {
         };
         channels.save(request, true).map_err(InvalidValue::new)
     });
-    for reason in unreadable {
+    for reason in reasons {
         parser.add_disabled(reason);
     }
-    channels
+    DeclaredChannels {
+        channels,
+        unreadable,
+    }
 }
 
 /// Calls `add` with the name, source and content of each `[key.NAME]`, and collects the errors.

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::Path;
 
+use kvorum_admin::OTHER_FILES;
 use kvorum_admin_api::SettingReport;
 use kvorum_admin_api::settings::LocalSetting;
+use kvorum_notify::Channels;
 use kvorum_settings::{self as catalog, SettingDefinition, SettingKind, host_settings};
 
 use super::settings::HostSettings;
@@ -32,8 +34,12 @@ impl HostSettings {
         shown.map(|option| self.report(option)).collect()
     }
 
-    /// Returns the cluster settings that a flag, a variable or the configuration file overrides on this member.
-    pub(crate) fn local_settings(&self) -> BTreeMap<String, LocalSetting> {
+    /// Returns the cluster settings that a flag, a variable or the configuration file overrides on this member. The channels
+    /// that are in effect at the site, if the member knows them, take the place of the file's.
+    pub(crate) fn local_settings(
+        &self,
+        site_channels: Option<&Channels>,
+    ) -> BTreeMap<String, LocalSetting> {
         let mut local = BTreeMap::new();
         for (name, given) in &self.given {
             let is_default = matches!(
@@ -49,23 +55,36 @@ impl HostSettings {
             }
         }
 
+        let own_source = self
+            .given
+            .get(NOTIFICATIONS)
+            .map(|given| given.source.to_string());
+        let (channels, source) = match site_channels {
+            Some(channels) if channels.list().is_empty() => (channels, None),
+            Some(channels) => (
+                channels,
+                Some(own_source.unwrap_or_else(|| OTHER_FILES.to_owned())),
+            ),
+            None => (&self.channels.channels, own_source),
+        };
+
         // Both are overridden, so that a declared channel never gets credentials that were stored for another.
-        if let Some(given) = self.given.get(NOTIFICATIONS) {
+        if let Some(source) = source {
             for (name, value, empty) in [
                 (
                     catalog::NOTIFICATION_CHANNELS,
-                    self.channels.channels_setting(),
+                    channels.channels_setting(),
                     "[]",
                 ),
                 (
                     catalog::NOTIFICATION_SECRETS,
-                    self.channels.secrets_setting(),
+                    channels.secrets_setting(),
                     "{}",
                 ),
             ] {
                 let setting = LocalSetting {
                     value: value.unwrap_or_else(|| empty.to_owned()),
-                    source: given.source.to_string(),
+                    source: source.clone(),
                 };
                 local.insert(name.to_owned(), setting);
             }

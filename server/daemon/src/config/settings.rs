@@ -11,7 +11,7 @@ use kvorum_core::formation::HostList;
 use kvorum_core::start_decision::Declaration;
 use kvorum_member::CompactionPolicy;
 use kvorum_member::auth_tokens::AuthOptions;
-use kvorum_notify::{Channels, Heartbeat};
+use kvorum_notify::Heartbeat;
 use kvorum_peer::FormationOptions;
 use kvorum_pki::acme::AcmeOptions;
 use kvorum_pki::tls::TlsPolicy;
@@ -51,7 +51,7 @@ pub struct HostSettings {
     pub(crate) applications: Vec<DeclaredApplication>,
     pub(crate) users: Vec<kvorum_admin::DeclaredUser>,
     /// Notification channels of the configuration file.
-    pub(super) channels: Channels,
+    pub(crate) channels: kvorum_admin::DeclaredChannels,
     /// Why features are off although they are configured.
     pub(crate) disabled: Vec<String>,
     /// True if the member starts as an arbiter. Not a setting: see [`HostSettings::make_arbiter`].

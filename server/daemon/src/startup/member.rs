@@ -102,7 +102,7 @@ fn options(
         has_shares: settings.etcd.is_none(),
         index_bytes_fatal: memory_limits::index_bytes_fatal(memory_limit_bytes),
         auth: settings.auth.clone(),
-        local_settings: settings.local_settings(),
+        local_settings: settings.local_settings(None),
         ..defaults
     }
 }

@@ -39,6 +39,7 @@ pub mod raft_log;
 pub mod raft_node;
 pub mod replica;
 pub mod requester;
+pub mod sections;
 pub mod start_decision;
 pub mod state_machine;
 pub mod types;

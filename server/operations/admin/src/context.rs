@@ -6,9 +6,11 @@ use std::time::Duration;
 use kvorum_admin_api::Overview;
 use kvorum_keys::store::KeyStore;
 use kvorum_member::{AdminError, MemberHandle};
+use kvorum_proto::kvorumpb::SectionKind;
 use tokio::time::timeout;
 
 use crate::overview::OverviewReader;
+use crate::process::OTHER_FILES;
 use crate::process::ProcessInfo;
 use crate::queries::ClusterQueries;
 
@@ -73,13 +75,20 @@ impl Admin {
         })
     }
 
-    /// Returns where this member's configuration declares an application.
+    /// Returns where an application is declared, if its section is in effect.
     pub(crate) fn declaration_of(&self, name: &str) -> Option<String> {
         let declared = self.process.applications.borrow();
         let found = declared
             .iter()
             .find(|application| application.access.name == name);
-        found.map(|application| application.source.clone())
+        let own = found.map(|application| application.source.clone());
+
+        let ca_state = self.member.ca_state();
+        if !ca_state.has_sections() {
+            return own;
+        }
+        ca_state.section(&(SectionKind::Application, name.to_owned()))?;
+        Some(own.unwrap_or_else(|| OTHER_FILES.to_owned()))
     }
 
     /// Rejects a change that the configuration file would undo.

@@ -25,6 +25,7 @@ pub mod queries;
 pub mod recovery;
 mod rejection;
 mod removal;
+pub mod sections;
 pub mod session_epoch;
 pub mod settings;
 pub mod setup_links;
@@ -41,4 +42,6 @@ pub use process::executable::{BuildInfo, CHECK_SETTINGS_VARIABLE, Executable};
 pub use process::health_results::HealthResults;
 pub use process::host::{ClientTls, HostInfo, Launch, Supervisor};
 pub use process::notifications::Notifications;
-pub use process::{DeclaredApplication, DeclaredUser, KeyGroup, ProcessInfo};
+pub use process::{
+    DeclaredApplication, DeclaredChannels, DeclaredUser, KeyGroup, OTHER_FILES, ProcessInfo,
+};

@@ -141,6 +141,34 @@ impl Channels {
         json.filter(|_| !self.credentials.is_empty())
     }
 
+    /// Returns the name of each channel, and its JSON with the credentials. Members compare that text, so a later release must
+    /// produce the same for the same channel.
+    pub fn export(&self) -> impl Iterator<Item = (&str, Secret)> {
+        self.list.iter().map(|channel| {
+            let json = serde_json::to_string(&(channel, self.credentials.get(&channel.name)));
+            (channel.name.as_str(), Secret(json.expect("plain data")))
+        })
+    }
+
+    /// Adds a channel from [`export`](Self::export).
+    ///
+    /// # Errors
+    /// Returns an error if the text is no channel, or if there are too many.
+    pub fn import(&mut self, json: &[u8]) -> Result<(), ChannelError> {
+        let (channel, credentials): (NotificationChannel, Option<Credentials>) =
+            serde_json::from_slice(json)
+                .map_err(|error| ChannelError::Json(format!("{:?}", error.classify())))?;
+        validate(&channel)?;
+        if self.list.len() >= CHANNELS_MAX {
+            return Err(ChannelError::TooMany);
+        }
+
+        self.credentials
+            .extend(credentials.map(|credentials| (channel.name.clone(), credentials)));
+        self.list.push(channel);
+        Ok(())
+    }
+
     /// Returns the channels.
     #[must_use]
     pub fn list(&self) -> &[NotificationChannel] {

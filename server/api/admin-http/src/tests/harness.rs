@@ -81,6 +81,8 @@ fn process_info() -> ProcessInfo {
     ProcessInfo {
         applications: watch::channel(Vec::new()).1,
         users: watch::channel(Vec::new()).1,
+        channels: watch::channel(kvorum_admin::DeclaredChannels::default()).1,
+        site_channels: watch::Sender::new(None),
         console_url: None,
         login_url: None,
         health: HealthResults::default(),

@@ -99,6 +99,17 @@ impl AuthStore {
         has_changes
     }
 
+    /// Stores a role, and a user if there is one, as a section has them.
+    pub(crate) fn put_account(
+        this: &mut Arc<Self>,
+        (user, role): (Option<User>, Role),
+        writes: &mut Vec<MetadataWrite>,
+    ) {
+        let mut mutations = vec![AuthMutation::PutRole(role)];
+        mutations.extend(user.map(AuthMutation::PutUser));
+        Arc::make_mut(this).apply_mutations(mutations, writes);
+    }
+
     fn plan_declared(&self, accounts: &BTreeMap<String, (User, Role)>) -> Vec<AuthMutation> {
         let mut mutations = Vec::new();
 

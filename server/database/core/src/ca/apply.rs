@@ -10,6 +10,7 @@ use prost::Message as _;
 use super::join_tokens::NAME_BYTES;
 use super::persistence::{CaTableKey, METADATA_KEY};
 use super::rotation::{DER_BYTES, is_der, is_issuer};
+use super::section_table::check_report;
 use super::{CaError, CaState, KeyStep};
 use crate::backend::MetadataWrite;
 use crate::command_result::CommandResult;
@@ -36,7 +37,7 @@ impl CaState {
         writes: &mut Vec<MetadataWrite>,
     ) -> Result<CommandResult, CaError> {
         let op = change.op.as_ref().ok_or(CaError::Malformed)?;
-        if !self.is_initialized() && !matches!(op, Op::Init(_)) {
+        if !self.is_initialized() && !matches!(op, Op::Init(_) | Op::FileReport(_)) {
             return Err(CaError::NotInitialized);
         }
 
@@ -93,7 +94,11 @@ impl CaState {
             Op::UserCutoff(user) => self.revoke_user_by_date(user, now_unix_s)?,
             Op::KeyHostAdd(key) => self.add_key_host(key)?,
             Op::RejectedKeysPurge(_) => self.purge_rejected(now_unix_s),
+            // Its member had yet to apply the rise of the feature level.
+            Op::UsersDeclare(_) if self.has_sections() => {}
             Op::UsersDeclare(report) => self.declare_users(report, members, now_unix_s)?,
+            // `sections::settle` applies it, together with the users.
+            Op::FileReport(report) => check_report(report, members)?,
         }
         Ok(CommandResult::Done)
     }

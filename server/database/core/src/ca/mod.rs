@@ -1,5 +1,5 @@
 //! Replicated state of the cluster CA: roots, issuing CA, join tokens, revocations, the keys of clients and of declared
-//! users, root rotation, the holders of the cluster key, and the lockout of a stolen host.
+//! users, the sections of the configuration file, root rotation, the holders of the cluster key, and the lockout of a stolen host.
 //!
 //! Nothing here parses certificates or generates keys. The member that proposes a change supplies them, with private
 //! keys sealed, together with the current time.
@@ -24,7 +24,10 @@ mod persistence;
 mod removed_members;
 mod revocation_cause;
 mod rotation;
+mod section_marks;
+mod section_table;
 mod timelines;
+mod user_reports;
 mod withheld_keys;
 
 #[cfg(test)]
@@ -41,12 +44,14 @@ use kvorum_proto::kvorumpb::{
 
 use crate::backend::MetadataWrite;
 use crate::types::MemberId;
+use section_table::SectionTable;
 
 pub use crate::ca_error::CaError;
 pub use client_keys::{APPLICATION_LIFETIME_S, RenewalError, access_end, serials};
 pub use cluster_key::KeyStep;
-pub use declared_keys::{NO_EXPIRY_UNIX_S, declared_fingerprint, declared_serial, login_binding};
-pub(crate) use declared_rights::lesser;
+pub use declared_keys::{declared_fingerprint, declared_serial, login_binding};
+pub use declared_rights::is_same_section;
+pub(crate) use declared_rights::{covers, lesser, lesser_section};
 pub use ended_access::{KeyRejection, revocation};
 pub use join_limits::REPLACEMENTS_FREE;
 pub use join_tokens::TOKEN_LIFETIME_MAX_S;
@@ -56,6 +61,8 @@ pub use lockout::{LockoutStep, key_fingerprint};
 pub use removed_members::self_issuer;
 pub use revocation_cause::RevocationCause;
 pub use rotation::CROSS_SIGNED_MAX;
+pub use section_marks::{Ending, NO_EXPIRY_UNIX_S};
+pub use section_table::{SectionId, section_id, section_in};
 pub use timelines::{MergedCa, merge_timelines};
 
 /// Additional authenticated data of a sealed root key.
@@ -94,10 +101,11 @@ pub struct CaState {
     lifted: LiftedRevocations,
     /// Keys of applications and administrators by their SHA-256, including those whose access has ended recently.
     pub client_keys: BTreeMap<Bytes, ClientKey>,
-    /// The `[users]` sections that each member has last reported.
+    /// The `[users]` sections that each member has last reported, until the cluster has `sections`.
     pub declared_files: BTreeMap<MemberId, DeclaredFile>,
     /// Keys that a file has declared, by user and SHA-256, including those whose section was deleted.
     declared_keys: BTreeMap<(String, Bytes), DeclaredKey>,
+    sections: SectionTable,
     /// Revocations by date by user name; see `ended_access.rs`.
     date_revocations: BTreeMap<String, KeyCutoff>,
     /// Latest certificate status reported by each member.

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
     AdmissionRecord, CaMetadata, ClientKey, DeclaredFile, DeclaredKey, JoinToken, KeyCutoff,
-    MemberCaStatus, Revocation, RootCaRecord,
+    MemberCaStatus, Revocation, RootCaRecord, SectionFile, SectionRecord,
 };
 use prost::{DecodeError, Message};
 
 use super::CaState;
 use super::removed_members::self_issuer;
+use super::section_table::SectionId;
 use crate::backend::MetadataWrite;
 use crate::types::MemberId;
 
@@ -33,6 +34,9 @@ pub(super) enum CaTableKey<'a> {
     MemberStatus(MemberId),
     DeclaredFile(MemberId),
     DeclaredKey(&'a DeclaredKey),
+    SectionsStart,
+    SectionFile(MemberId),
+    Section(&'a SectionId),
 }
 
 impl CaTableKey<'_> {
@@ -51,6 +55,9 @@ impl CaTableKey<'_> {
             Self::MemberStatus(id) => format!("{PREFIX}member/{:016x}", id.0),
             Self::DeclaredFile(id) => format!("{PREFIX}declared-file/{:016x}", id.0),
             Self::DeclaredKey(key) => format!("{PREFIX}declared-key/{:x}/{}", key.sha256, key.user),
+            Self::SectionsStart => format!("{PREFIX}sections-start"),
+            Self::SectionFile(id) => format!("{PREFIX}section-file/{:016x}", id.0),
+            Self::Section((kind, name)) => format!("{PREFIX}section/{}/{name}", i32::from(*kind)),
         }
     }
 
@@ -118,6 +125,16 @@ impl CaState {
                 self.declared_keys
                     .insert((row.user.clone(), row.sha256.clone()), row);
             }
+            "sections-start" => self.sections.start = Some(Message::decode(value)?),
+            "section-file" => {
+                let row = SectionFile::decode(value)?;
+                self.sections.files.insert(MemberId(row.member_id), row);
+            }
+            "section" => {
+                let row = SectionRecord::decode(value)?;
+                let id = (row.kind(), row.name.clone());
+                self.sections.records.insert(id, row);
+            }
             "revoked-serial" | "revoked-user" => self.insert_revocation(Revocation::decode(value)?),
             // Revocations have had other table names, and dropping one would restore the access that it ended. The row
             // may also belong to a later version, so it is no error if it does not decode.
@@ -165,6 +182,12 @@ impl CaState {
                 .map(|row| Key::DeclaredKey(row).put(row)),
         );
 
+        let sections = &self.sections;
+        let (files, records) = (sections.files.iter(), sections.records.iter());
+        writes.extend(sections.start.iter().map(|row| Key::SectionsStart.put(row)));
+        writes.extend(files.map(|(id, row)| Key::SectionFile(*id).put(row)));
+        writes.extend(records.map(|(id, row)| Key::Section(id).put(row)));
+
         let serials = self.revoked_serials.iter();
         let users = self.revoked_users.iter();
         writes.extend(serials.map(|(serial, row)| Key::RevokedSerial(serial).put(row)));
@@ -184,6 +207,7 @@ impl CaState {
         next.tokens.clear();
         next.member_statuses.clear();
         next.forget_declared_files();
+        next.forget_section_files();
 
         // A lockout in progress would remove the new members as unconfirmed. A finished one still has its tasks.
         next.lockout.take_if(|_| self.is_locking_out());

@@ -19,7 +19,7 @@ pub enum RevocationCause {
     MemberRemoved,
     /// Its user was deleted.
     UserDeleted,
-    /// Its holder is gone, and there is no record that tells who that was. The edit of a `[users]` section looks the same;
+    /// Its holder is gone, and there is no record that tells who that was. The end of a section looks the same;
     /// see [`CaState::section_revocations`].
     HolderRemoved,
 }

@@ -1,22 +1,18 @@
 //! Decides what access each declared key has, and keeps its user and role as the members' files declare them.
 //!
 //! A declared user is an ordinary user without a password, marked by the role `declared:NAME`. It exists exactly while its key
-//! has access, because both change in the same log entry. `ca::declared_keys` tracks the files.
+//! has access, because both change in the same log entry. [`crate::sections`] decides which sections are in effect.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kvorum_proto::authpb::{Permission, Role, User, UserAddOptions, permission::Type};
-use kvorum_proto::kvorumpb::{
-    AuditEvent, CaOp, ConsoleOp, DeclaredAccess, DeclaredKey, DeclaredRole, ca_op::Op, console_op,
-};
+use kvorum_proto::kvorumpb::{AuditEvent, DeclaredAccess, DeclaredKey, DeclaredRole, SectionKind};
 use kvorum_proto::{AuditOperation, prefix_range_end};
 
 use crate::auth::{AuthStore, OBSERVER_ROLE, ROOT_ROLE, declared_role};
 use crate::backend::MetadataWrite;
 use crate::ca::{CaState, lesser};
-use crate::membership::ClusterMembership;
-use crate::types::MemberId;
 
 /// Reason why a declared key has no access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +45,11 @@ pub fn decide(key: &DeclaredKey, ca: &CaState, auth: &AuthStore) -> Result<Decla
         return Err(Denial::Conflict);
     }
 
+    if ca.has_sections() {
+        return rights_in_effect(key, ca).cloned().ok_or(Denial::Removed);
+    }
+
+    // At feature level 4, a key has the rights that all files give.
     let sections = ca.declared_files.values().flat_map(|file| &file.sections);
     let own = sections.filter(|section| section.user == key.user);
     let mut of_key = own.clone().filter(|section| section.sha256 == key.sha256);
@@ -60,10 +61,23 @@ pub fn decide(key: &DeclaredKey, ca: &CaState, auth: &AuthStore) -> Result<Decla
     all.reduce(lesser).ok_or(Denial::Removed)
 }
 
+fn rights_in_effect<'a>(key: &DeclaredKey, ca: &'a CaState) -> Option<&'a DeclaredAccess> {
+    let section = ca.section(&(SectionKind::User, key.user.clone()));
+    section
+        .filter(|section| section.key == key.sha256)?
+        .access
+        .as_ref()
+}
+
 fn check_usable(key: &DeclaredKey, ca: &CaState, auth: &AuthStore) -> Result<(), Denial> {
     let is_foreign = auth.user(&key.user).is_some() && !auth.is_declared(&key.user);
+    let is_removed = if ca.has_sections() {
+        rights_in_effect(key, ca).is_none()
+    } else {
+        ca.is_section_removed(key) || ca.declaring_members(key).is_empty()
+    };
 
-    if ca.is_section_removed(key) || ca.declaring_members(key).is_empty() {
+    if is_removed {
         Err(Denial::Removed)
     } else if ca.is_declared_key_revoked(key) {
         Err(Denial::Revoked)
@@ -96,8 +110,8 @@ pub fn describe(access: &DeclaredAccess) -> String {
     }
 }
 
-/// Returns the user and the role that have exactly these rights.
-fn account(name: &str, access: &DeclaredAccess) -> (User, Role) {
+/// Returns the permissions of a role that has the keys of these rights.
+pub(crate) fn permissions(access: &DeclaredAccess) -> Vec<Permission> {
     let kind = if access.is_read_only {
         Type::Read
     } else {
@@ -113,9 +127,14 @@ fn account(name: &str, access: &DeclaredAccess) -> (User, Role) {
             range_end: end.into(),
         }
     };
+    access.prefixes.iter().map(permission).collect()
+}
+
+/// Returns the user and the role that have exactly these rights.
+fn account(name: &str, access: &DeclaredAccess) -> (User, Role) {
     let role = Role {
         name: declared_role(name).into(),
-        key_permission: access.prefixes.iter().map(permission).collect(),
+        key_permission: permissions(access),
     };
 
     // Sorted, as in etcd.
@@ -156,46 +175,15 @@ pub fn is_settled(ca: &CaState, auth: &AuthStore) -> bool {
     due_grants(ca, auth).is_empty() && auth.has_declared(&accounts(ca))
 }
 
-/// Changes that [`settle`] has made.
+/// Changes of accounts that sections have caused.
 #[derive(Debug, Default)]
 pub(crate) struct Settled {
     /// True if users or roles have changed.
     pub(crate) has_changed_tables: bool,
     /// Names of the new users.
     pub(crate) added: Vec<String>,
-    /// One event for each key whose access has changed, without an actor.
-    events: Vec<AuditEvent>,
-}
-
-impl Settled {
-    /// Returns the audit events if `cause` is a member's report. A revocation and a lockout have their own.
-    pub(crate) fn audit_ops(self, cause: &CaOp, members: &ClusterMembership) -> Vec<ConsoleOp> {
-        let file = match &cause.op {
-            Some(Op::UsersDeclare(report)) => report.file.as_ref(),
-            _ => None,
-        };
-        let Some(member) = file.and_then(|file| members.get(MemberId(file.member_id))) else {
-            return Vec::new();
-        };
-
-        let audit_op = |event| ConsoleOp {
-            now_unix_ms: cause.now_unix_s.saturating_mul(1000),
-            op: Some(console_op::Op::Audit(AuditEvent {
-                actor: "configuration file".to_owned(),
-                from: member.name.clone(),
-                ..event
-            })),
-        };
-        self.events.into_iter().map(audit_op).collect()
-    }
-}
-
-/// Returns `true` if [`settle`] must follow this change.
-pub(crate) const fn is_affected_by(change: &CaOp) -> bool {
-    matches!(
-        change.op,
-        Some(Op::UsersDeclare(_) | Op::Revoke(_) | Op::Unrevoke(_) | Op::LockoutAdvance(_))
-    )
+    /// One event for each change of access, without an actor.
+    pub(crate) events: Vec<AuditEvent>,
 }
 
 /// Gives each key the access that the files declare, and creates, changes or deletes its user.

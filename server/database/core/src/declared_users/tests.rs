@@ -1,15 +1,17 @@
-//! The rows of the table in `server/decisions/declared-users.md`, and random edits.
+//! The decisions of feature level 4, which must stay those of 0.6.0.
 
 use bytes::Bytes;
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::{
-    AuthOp, CaInit, DeclaredFile, IssuingCaRecord, PresentedKey, UserAdd, UserPassword,
-    UserSection, UsersDeclare, auth_op,
+    AuthOp, CaInit, CaOp, DeclaredFile, IssuingCaRecord, PresentedKey, UserAdd, UserPassword,
+    UserSection, UsersDeclare, auth_op, ca_op::Op,
 };
 use kvorum_test_support::{Rng, seeds};
 
 use super::*;
 use crate::ca::{CaError, declared_serial, login_binding, merge_timelines};
+use crate::membership::ClusterMembership;
+use crate::types::MemberId;
 
 const ADMINISTRATOR: &str = "administrator access";
 

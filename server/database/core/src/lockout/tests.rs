@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use kvorum_proto::kvorumpb::{
     AuthOp, CaInit, CaOp, CertificateIssued, ClientKey, ClusterKeyUpdate, Command, DeclaredAccess,
-    DeclaredFile, FeatureLevelUpdate, HostAdmission, IssuingCaRecord, JoinToken, Lockout,
-    LockoutAdvance, MemberCaStatus, MemberChange, MemberOp, NewMember, PresentedKey, ReplacedKeys,
-    Requester, RotationBegin, TokenRole, UserAdd, UserPassword, UserRole, UserSection,
-    UsersDeclare, auth_op, ca_op, command, member_op, revocation::Subject,
+    DeclaredFile, FeatureLevelUpdate, FileReport, HostAdmission, IssuingCaRecord, JoinToken,
+    Lockout, LockoutAdvance, MemberCaStatus, MemberChange, MemberOp, NewMember, PresentedKey,
+    ReplacedKeys, Requester, RotationBegin, Section, SectionFile, SectionKind, TokenRole, UserAdd,
+    UserPassword, UserRole, UserSection, UsersDeclare, auth_op, ca_op, command, member_op,
+    revocation::Subject,
 };
 use kvorum_test_support::{Rng, seeds};
 
@@ -368,6 +369,68 @@ fn lockout_overrides_every_file() {
 
     let declared = cluster.machine.ca().declared_users();
     assert!(declared.map(|key| &key.user).eq(["kept"]));
+}
+
+#[test]
+fn lockout_undoes_the_edits_of_the_stolen_host() {
+    let mut cluster = Cluster::new(1);
+    cluster.apply(command::Op::FeatureLevel(FeatureLevelUpdate {
+        level: FeatureLevel::V0_7.0,
+        ..FeatureLevelUpdate::default()
+    }));
+    let file = |member_id, prefix: &str, channel: u8| {
+        let application = Section {
+            kind: SectionKind::Application.into(),
+            name: "declared-shop".to_owned(),
+            access: Some(DeclaredAccess {
+                prefixes: vec![prefix.to_owned()],
+                ..DeclaredAccess::default()
+            }),
+            ..Section::default()
+        };
+        let channel = Section {
+            kind: SectionKind::Channel.into(),
+            key: vec![channel; 32].into(),
+            ..application.clone()
+        };
+        SectionFile {
+            member_id,
+            sections: vec![application, channel],
+            declared_hosts: 0,
+        }
+    };
+    let honest = HONEST.map(|id| (file(id, "/shop/", 1), None));
+    let thief = (file(STOLEN, "", 2), Some(file(STOLEN, "/shop/", 1)));
+    for (file, before_edit) in honest.into_iter().chain([thief]) {
+        assert!(cluster.ca(ca_op::Op::FileReport(FileReport {
+            file: Some(file),
+            before_edit,
+            ..FileReport::default()
+        })));
+    }
+    let first_key = |cluster: &Cluster| {
+        let role = cluster.machine.auth().role("app:declared-shop");
+        role.map(|role| role.key_permission[0].key.clone())
+    };
+    assert_eq!(first_key(&cluster), Some("\0".into()));
+
+    // The administrator overlooks the role.
+    assert!(cluster.ca(ca_op::Op::LockoutBegin(Lockout {
+        confirmed: cluster.access(),
+        ..Lockout::default()
+    })));
+    while cluster.machine.ca().is_locking_out() {
+        cluster.take_step();
+    }
+    assert_eq!(first_key(&cluster), Some("/shop/".into()));
+    assert_eq!(
+        cluster
+            .machine
+            .ca()
+            .sections_of(SectionKind::Channel)
+            .count(),
+        0
+    );
 }
 
 #[test]

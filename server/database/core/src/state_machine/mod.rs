@@ -33,6 +33,7 @@ use crate::mvcc::stamp::Cause;
 use crate::mvcc::{Event, MvccStore, OpCounts, ReadError, WriteTxn};
 use crate::proposal_dedup::ProposalSessions;
 use crate::requester::check_requester;
+use crate::sections;
 use crate::types::{LeaseId, MemberId, RequestId};
 
 pub(crate) use dependent_access::changes_users;
@@ -650,13 +651,13 @@ impl StateMachine {
             declared_users::lock_out_withdrawn(ca, &self.auth, r.now_unix_s, &mut writes);
         }
 
-        if self.feature_level.level >= FeatureLevel::V0_6 && declared_users::is_affected_by(r) {
-            let settled = declared_users::settle(ca, &mut self.auth, &mut writes);
+        if self.feature_level.level >= FeatureLevel::V0_6 && sections::is_affected_by(r) {
+            let settled = sections::settle(r, ca, &mut self.auth, &self.members, &mut writes);
             effects.auth.tables_changed |= settled.has_changed_tables;
             for name in &settled.added {
                 writes.extend(self.lessor.disown(name));
             }
-            for event in settled.audit_ops(r, &self.members) {
+            for event in sections::audit_ops(settled.events, r, &self.members) {
                 self.change_console(store, &event, &mut CommandEffects::default());
             }
         }

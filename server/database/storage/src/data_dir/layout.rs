@@ -27,6 +27,8 @@ pub const ACME: &str = "acme";
 pub const BACKUP_SPOOL: &str = "backup";
 /// Settled cluster time, and its temporary file.
 pub const CLOCK: [&str; 2] = ["clock", "clock.new"];
+/// The sections of the configuration file as the member has last reported them.
+pub const SECTIONS: &str = "sections";
 /// Last address of each peer that has a host name, and its temporary file.
 pub const PEER_ADDRESSES: [&str; 2] = ["peer-addresses", "peer-addresses.new"];
 
@@ -34,13 +36,14 @@ pub const PEER_ADDRESSES: [&str; 2] = ["peer-addresses", "peer-addresses.new"];
 const HOST_ENTRIES: [&str; 6] = [ACME, "admin.sock", "client.sock", CORRUPT, LOCK, REPLACED];
 /// Other entries that may exist before the identity does: files left by a crash, and the keys of a member that has not
 /// started yet.
-const EARLY_ENTRIES: [&str; 9] = [
+const EARLY_ENTRIES: [&str; 10] = [
     Marker::Arbiter.name(),
     Marker::Replacement.name(),
     Marker::Restoring.name(),
     CLOCK[0],
     CLOCK[1],
     PKI,
+    SECTIONS,
     "member.json.new",
     "notifications.json",
     "state.redb.new",

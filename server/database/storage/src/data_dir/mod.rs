@@ -25,7 +25,7 @@ use kvorum_host::durable;
 pub use identity::{MemberOrigin, StoredIdentity, StoredMember};
 pub use layout::{
     ACME, BACKUP_SPOOL, CLOCK, FILE_SYSTEM_ENTRIES, IDENTITY, KEPT_SUFFIX, LOCK, LOG,
-    METRICS_HISTORY, PEER_ADDRESSES, PEER_HISTORY, PKI, REPLACED, STATE, is_host_entry,
+    METRICS_HISTORY, PEER_ADDRESSES, PEER_HISTORY, PKI, REPLACED, SECTIONS, STATE, is_host_entry,
     is_own_entry,
 };
 pub use marker::{Marker, may_exist};

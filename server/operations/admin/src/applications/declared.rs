@@ -1,5 +1,8 @@
-//! Applications of the configuration file. Every member creates what is missing, one idempotent step at a time. Only the
-//! leader changes a permission, so that members whose files differ do not undo each other's work. Nothing is deleted.
+//! Applications of the configuration file. Each member keeps their certificates on its host. The state machine keeps their
+//! accounts (`kvorum_core::sections`).
+//!
+//! Below feature level 5, the members keep the accounts as 0.6.0 does: each creates what is missing, one idempotent step at a
+//! time, and only the leader changes a permission.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,12 +11,14 @@ use std::time::Duration;
 use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::auth::AuthStore;
+use kvorum_core::feature_level::FeatureLevel;
+use kvorum_core::sections::is_foreign_user;
 use kvorum_member::duty::{self, Backoff, Duty, Failure, LastingCondition, Needs};
 use kvorum_member::{AdminError, AuthInfo, MemberHandle};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::authpb::Permission;
 use kvorum_proto::kvorumpb::auth_op::Op;
-use kvorum_proto::kvorumpb::{UserAdd, UserRole};
+use kvorum_proto::kvorumpb::{SectionKind, UserAdd, UserRole};
 use kvorum_telemetry::Condition;
 use kvorum_trust::MemberCa as _;
 use tokio::sync::watch;
@@ -24,7 +29,7 @@ use super::key_group::give_key_to_group;
 use crate::audit::{Actor, AuditRecord};
 use crate::context::Admin;
 use crate::process::DeclaredApplication;
-use crate::users;
+use crate::{sections, users};
 
 /// Members race for each change, so this many failed steps in a row are normal.
 const FAILURES_MIN: u32 = 3;
@@ -55,6 +60,8 @@ pub fn check_declared(application: &DeclaredApplication) -> Result<(), AdminErro
 /// Keeps the users, roles and certificate directories of the declared applications in place.
 pub struct DeclaredApplications {
     declared: watch::Receiver<Vec<DeclaredApplication>>,
+    /// Set after each report of the sections.
+    reported: watch::Receiver<bool>,
     attempted: watch::Sender<bool>,
     /// By the name of the application.
     backoffs: BTreeMap<String, Backoff>,
@@ -67,9 +74,14 @@ impl DeclaredApplications {
     /// Creates the duty. It sets `attempted` once the applications of this host can start, or the first attempt to set them up
     /// has failed.
     #[must_use]
-    pub fn new(admin: &Admin, attempted: watch::Sender<bool>) -> Self {
+    pub fn new(
+        admin: &Admin,
+        reported: watch::Receiver<bool>,
+        attempted: watch::Sender<bool>,
+    ) -> Self {
         Self {
             declared: admin.process.applications.clone(),
+            reported,
             attempted,
             backoffs: BTreeMap::new(),
             failed_steps: 0,
@@ -117,15 +129,33 @@ impl Duty for DeclaredApplications {
     const GRACE: Duration = Duration::from_secs(15);
 
     async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
-        let applications = self.declared.borrow_and_update().clone();
+        let mut applications = self.declared.borrow_and_update().clone();
+        let has_reported = *self.reported.borrow_and_update();
         let has_leader = member.leader() != 0;
+
+        // The first leader of a new or restored cluster is about to set the feature level.
+        let has_level = member.feature_level().level >= FeatureLevel::UNGATED;
+        let follows_sections = sections::are_reported(member);
+        if !applications.is_empty() && (!has_level || (follows_sections && !has_reported)) {
+            return Err(Failure::Postponed);
+        }
+        if follows_sections {
+            let ca_state = member.ca_state();
+            applications.retain(|application| {
+                let id = (SectionKind::Application, application.access.name.clone());
+                ca_state.section(&id).is_some()
+            });
+        }
         let can_change = has_leader && !member.ca_state().is_locking_out();
 
         let mut result = Err(Failure::Postponed);
         if can_change || applications.is_empty() {
             result = self.reconcile_all(member, &applications).await;
             let difference = describe_difference(&member.auth().store(), &applications);
-            self.difference.set(member.local_checks(), difference);
+            self.difference.set(
+                member.local_checks(),
+                difference.filter(|_| !follows_sections),
+            );
         }
 
         // A lost race does not end the first attempt. A learner's promotion is awaited too, because it rejects writes.
@@ -145,9 +175,11 @@ impl Duty for DeclaredApplications {
     }
 
     async fn woken(&mut self, _member: &MemberHandle) {
-        duty::changed(&mut self.declared).await;
-        // The reload may have corrected a mistake.
-        self.backoffs.clear();
+        tokio::select! {
+            // The reload may have corrected a mistake.
+            () = duty::changed(&mut self.declared) => self.backoffs.clear(),
+            () = duty::changed(&mut self.reported) => {}
+        }
     }
 
     fn describe(_member: &MemberHandle, sentences: &str) -> String {
@@ -260,7 +292,9 @@ async fn reconcile(
     };
 
     let is_leader = || member.leader() == member.identity().member_id.0;
-    while let Some((op, operation)) = next_step(&member.auth().store(), name, &wanted, is_leader())?
+    while !sections::are_reported(member)
+        && let Some((op, operation)) =
+            next_step(&member.auth().store(), name, &wanted, is_leader())?
     {
         member
             .auth()
@@ -277,6 +311,7 @@ async fn reconcile(
         .await;
     }
 
+    check_not_foreign(&member.auth().store(), name)?;
     if let Some(dir) = &application.certificate_dir
         && member.is_self_arbiter() == Some(false)
         && member.ca().ensure_managed(dir, name).await?
@@ -290,6 +325,15 @@ async fn reconcile(
     Ok(())
 }
 
+/// The directory would get another user's access, or that user the application's.
+fn check_not_foreign(store: &AuthStore, name: &str) -> Result<(), AdminError> {
+    if is_foreign_user(store, name) {
+        let text = "a user of this name exists, and is not an application";
+        return Err(AdminError::conflict(text));
+    }
+    Ok(())
+}
+
 /// Returns the next change toward a user `name` whose role has exactly the `wanted` permissions.
 fn next_step(
     store: &AuthStore,
@@ -299,15 +343,7 @@ fn next_step(
 ) -> Result<Option<(Op, AuditOperation)>, AdminError> {
     let role = role_name(name);
     let user = store.user(name);
-
-    // The directory would get another user's access, or that user the application's.
-    let is_foreign = user.is_some_and(|user| {
-        !user.roles.contains(&role) && (!user.roles.is_empty() || !user.password.is_empty())
-    });
-    if is_foreign {
-        let text = "a user of this name exists, and is not an application";
-        return Err(AdminError::conflict(text));
-    }
+    check_not_foreign(store, name)?;
 
     let Some(granted) = store.role(&role).map(|role| &role.key_permission) else {
         return Ok(Some((Op::RoleAdd(role), AuditOperation::RoleAdded)));

@@ -1,9 +1,8 @@
-//! Users of the configuration file. Each member reports its sections, and the state machine decides on the access
-//! (`kvorum_core::declared_users`).
+//! Users of the configuration file. The state machine decides on their access (`kvorum_core::declared_users`), and this warns of
+//! those that have none. At feature level 4 it also reports the sections, which [`crate::sections`] does from level 5 on.
 
 mod warnings;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kvorum_admin_api::applications::KeyScope;
@@ -19,6 +18,7 @@ use kvorum_trust::SectionReporter;
 use crate::applications::accounts::{check_name, permissions};
 use crate::context::Admin;
 use crate::process::DeclaredUser;
+use crate::sections;
 
 const NOT_SET_UP: Condition = Condition::new(
     CheckName::ApplicationSetup,
@@ -59,13 +59,7 @@ pub fn section(
         UserAccess::Observer => with_role(DeclaredRole::Observer),
         UserAccess::Keys(keys, is_read_only) => {
             permissions(keys, *is_read_only)?;
-            let all_keys = [String::new()];
-            let prefixes: BTreeSet<_> = keys.prefixes().unwrap_or(&all_keys).iter().collect();
-            DeclaredAccess {
-                prefixes: prefixes.into_iter().cloned().collect(),
-                is_read_only: *is_read_only,
-                ..with_role(DeclaredRole::Keys)
-            }
+            sections::key_access(keys, *is_read_only)
         }
     };
 
@@ -112,8 +106,9 @@ impl Duty for DeclaredUsers {
         let problem = report(&self.admin, &mut self.reporter, &users).await.err();
         let (ca, auth) = (member.ca_state(), member.auth().store());
 
-        let difference = warnings::describe_differences(&users, &ca, &member.members());
-        let difference = difference.filter(|_| problem.is_none());
+        let difference = (problem.is_none() && !sections::are_reported(member))
+            .then(|| warnings::describe_differences(&users, &ca, &member.members()))
+            .flatten();
         self.difference.set(member.local_checks(), difference);
 
         let problem = problem.or_else(|| warnings::describe_denials(&users, &ca, &auth));
@@ -151,10 +146,12 @@ async fn report(
         return unmet("feature level 4: upgrade all members, and run `kvorum upgrade finalize`");
     }
 
-    let sections: Vec<_> = users.iter().map(|user| user.section.clone()).collect();
-    reporter.report(member, &sections).await.map_err(|error| {
-        format!("Failed to apply the [users] sections: {error}. kvorum retries automatically.")
-    })?;
+    if !sections::are_reported(member) {
+        let sections: Vec<_> = users.iter().map(|user| user.section.clone()).collect();
+        reporter.report(member, &sections).await.map_err(|error| {
+            format!("Failed to apply the [users] sections: {error}. kvorum retries automatically.")
+        })?;
+    }
 
     let serves_clients = member.is_self_arbiter() == Some(false);
     if serves_clients && !admin.process.host.client_tls.uses_cluster_ca {

@@ -52,7 +52,7 @@ fn describe_revocation(key: &DeclaredKey, ca: &CaState) -> String {
     format!("it is revoked. Delete the section, or run `kvorum cert unrevoke {subject}`")
 }
 
-/// Describes the users that the file of another member lacks or declares differently, or that were removed.
+/// Describes the users that the file of another member lacks or declares differently, or that were removed. For feature level 4.
 pub(super) fn describe_differences(
     users: &[DeclaredUser],
     ca: &CaState,

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use kvorum_admin_api::applications::GrantAccessRequest;
 use kvorum_admin_api::{BackupReport, LogPage, LogRequest, SettingReport};
 use kvorum_backup::BackupService;
+use kvorum_notify::Channels;
 use kvorum_proto::kvorumpb::UserSection;
 use kvorum_trust::ClientCertAuthenticator;
 use tokio::sync::watch;
@@ -19,6 +20,9 @@ use crate::process::executable::Executable;
 use crate::process::health_results::HealthResults;
 use crate::process::host::HostInfo;
 use crate::process::notifications::Notifications;
+
+/// Source of a section that is in effect, and that this member's file lacks.
+pub const OTHER_FILES: &str = "the configuration file of another host";
 
 /// Application that the configuration file declares.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +46,15 @@ pub struct DeclaredUser {
     pub source: String,
 }
 
+/// Notification channels that the configuration file declares.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DeclaredChannels {
+    /// The channels with their credentials.
+    pub channels: Channels,
+    /// Names of the channels whose files with credentials cannot be read.
+    pub unreadable: Vec<String>,
+}
+
 /// Group of this host whose members may read an application's key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyGroup {
@@ -60,6 +73,10 @@ pub struct ProcessInfo {
     pub applications: watch::Receiver<Vec<DeclaredApplication>>,
     /// Users of the configuration file.
     pub users: watch::Receiver<Vec<DeclaredUser>>,
+    /// Notification channels of the configuration file.
+    pub channels: watch::Receiver<DeclaredChannels>,
+    /// The channels that the hosts' files have put into effect; `None` while this member's own file applies.
+    pub site_channels: watch::Sender<Option<Channels>>,
     /// Latest results of the health checks.
     pub health: HealthResults,
     /// URL under which browsers reach this member's console; `None` if it has none.

@@ -21,6 +21,14 @@ pub(super) fn remaining_keys(
     let mut ca = with_revocations(start, sources);
     ca.separate_revoked_keys();
 
+    for other in latest
+        .iter()
+        .map(|state| &state.ca)
+        .chain([start.chosen_ca])
+    {
+        ca.limit_sections(other);
+    }
+
     // Without a record, a withheld key could be neither listed nor accepted.
     if start.review == Review::ByAdministrator {
         let others = latest.iter().map(|state| &state.ca);

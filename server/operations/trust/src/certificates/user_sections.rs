@@ -1,4 +1,4 @@
-//! Reports the `[users]` sections of this member's file to the cluster.
+//! Reports the `[users]` sections of this member's file to a cluster at feature level 4.
 //!
 //! Only the host can tell an edit from an old file: a reverted disk has the file and the data directory of the same moment, while
 //! the cluster knows a later report. So the member keeps its last report in `pki/`, and compares the file with that.
