@@ -4,7 +4,7 @@ use std::fs;
 
 use kvorum_tests::access::{Denial, assert_denied, is_served};
 use kvorum_tests::member::Member;
-use kvorum_tests::process::TestDir;
+use kvorum_tests::process::{TestDir, write_private};
 use kvorum_tests::until::{WAIT_TIMEOUT, until};
 use rustix::process::Signal;
 
@@ -45,8 +45,15 @@ fn edit_on_one_host_applies_to_all_and_a_spare_with_an_old_file_changes_nothing(
 
     wipe(&mut hosts[2]);
     fs::remove_dir_all(path(&hosts[2], "shop")).expect("exists");
+    let url_file = path(&hosts[2], "url");
+    let unreadable = format!("[notifications.ops]\ntype = 'webhook'\nurl-file = {url_file:?}\n");
+    configure(&hosts[2], &hosts, "/payroll/", &unreadable);
     hosts[2].spawn();
     until(|| as_shop(&hosts[2], &["get", "/shop/price"]));
+
+    // Making the old credentials readable is no edit.
+    write_private(&url_file, old_url.as_bytes());
+    hosts[2].process().signal(Signal::HUP);
 
     // The spare leads, and uses neither of its own sections.
     let members = hosts[0].run_ok(&["ctl", "member", "list"]);
@@ -68,7 +75,7 @@ fn edit_on_one_host_applies_to_all_and_a_spare_with_an_old_file_changes_nothing(
         &[
             "[applications.shop] is in effect with read and write access to /shop/, as on b.",
             "On a, c, it has read and write access to /payroll/, which an edit has ended.",
-            "[notifications.ops] is in effect",
+            "as on b. On a, c, it has the settings and credentials",
         ],
     );
     assert_denied(Denial::Permission, || {

@@ -97,8 +97,9 @@ impl CaState {
             // Its member had yet to apply the rise of the feature level.
             Op::UsersDeclare(_) if self.has_sections() => {}
             Op::UsersDeclare(report) => self.declare_users(report, members, now_unix_s)?,
-            // `sections::settle` applies it, together with the users.
+            // `sections::settle` applies these, together with the users.
             Op::FileReport(report) => check_report(report, members)?,
+            Op::SectionLimit(_) => {}
         }
         Ok(CommandResult::Done)
     }

@@ -166,6 +166,7 @@ impl CaState {
             Op::LockoutAdvance(_)
             | Op::MemberStatus(_)
             | Op::Revoke(_)
+            | Op::SectionLimit(_)
             | Op::UserCutoff(_)
             | Op::TokenRevoke(_)
             | Op::PurgeExpired(_) => true,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kvorum_proto::kvorumpb::{CaOp, Revocation, ca_op::Op, revocation::Subject};
 
 use super::removed_members::self_issuer;
-use super::{CaState, merge_timelines};
+use super::{CaState, SectionId, merge_timelines};
 use crate::types::MemberId;
 
 impl CaState {
@@ -33,6 +33,7 @@ impl CaState {
     #[must_use]
     pub fn missed_revocations(&self, other: &Self, survivors: &BTreeSet<MemberId>) -> Vec<CaOp> {
         let applicable = self.applicable_part_of(other, survivors);
+        let limits = self.missed_limits(&applicable);
         let merged = merge_timelines(&[self.clone(), applicable], 0).ca;
 
         let is_missed = |revocation: &&Revocation| match &revocation.subject {
@@ -58,7 +59,31 @@ impl CaState {
                 }),
             });
 
-        revocations.chain(by_date).collect()
+        limits
+            .into_iter()
+            .chain(revocations)
+            .chain(by_date)
+            .collect()
+    }
+
+    /// Returns the changes that reduce a section to the version of `other`, if that has ended the one in effect here. They precede
+    /// its marks, which would end the whole section.
+    fn missed_limits(&self, other: &Self) -> Vec<CaOp> {
+        let limit = |id: SectionId| {
+            let own = self
+                .section(&id)
+                .filter(|own| other.ending_of(own).is_some())?;
+            let later = other.section(&id).filter(|later| *later != own)?;
+            Some(CaOp {
+                now_unix_s: 0,
+                op: Some(Op::SectionLimit(later.clone())),
+            })
+        };
+        let ids = self
+            .section_ids()
+            .into_iter()
+            .filter(|_| self.has_sections());
+        ids.filter_map(limit).collect()
     }
 
     /// Returns `true` if `other` is a state of this site with a lockout that this state lacks.

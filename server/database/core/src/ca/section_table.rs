@@ -165,6 +165,17 @@ impl CaState {
             let both = record.in_effect.as_ref().zip(other.section(id));
             record.in_effect = both.and_then(|(own, other)| lesser_section(own, other));
         }
+
+        // `other` can have ended this very version, and have given all of its rights again in another one.
+        let kept = self
+            .sections
+            .records
+            .values()
+            .filter_map(|record| record.in_effect.clone());
+        for section in Vec::from_iter(kept.filter(|kept| other.ending_of(kept).is_some())) {
+            self.clear_marks(&section);
+        }
+        self.writes.clear();
     }
 
     /// Forgets all files, for a restored cluster. What is in effect stays, and the files of its new hosts arrive with them.
@@ -172,6 +183,9 @@ impl CaState {
         self.sections.files.clear();
         if let Some(start) = &mut self.sections.start {
             start.founders_left = 0;
+        }
+        for record in self.sections.records.values_mut() {
+            record.is_being_deleted = false;
         }
     }
 }

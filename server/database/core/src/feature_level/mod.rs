@@ -181,7 +181,14 @@ pub(crate) fn required_level(command: &Command) -> FeatureLevel {
         Op::Ca(change) if matches!(change.op, Some(ca_op::Op::UsersDeclare(_))) => {
             FeatureLevel::V0_6
         }
-        Op::Ca(change) if matches!(change.op, Some(ca_op::Op::FileReport(_))) => FeatureLevel::V0_7,
+        Op::Ca(change)
+            if matches!(
+                change.op,
+                Some(ca_op::Op::FileReport(_) | ca_op::Op::SectionLimit(_))
+            ) =>
+        {
+            FeatureLevel::V0_7
+        }
         Op::Ca(change) if matches!(&change.op, Some(ca_op::Op::CertificateIssued(issued)) if issued.key.as_ref().is_some_and(|key| key.uses_role)) => {
             FeatureLevel::V0_7
         }

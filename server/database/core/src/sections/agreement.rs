@@ -94,7 +94,7 @@ fn is_from_learner(
             .all(|voter| !record.hosts.contains(&voter.name))
 }
 
-/// A later state of the site has ended the version in effect. What remains is the part that a newer file has too.
+/// Another timeline of the site has ended the version in effect. What remains is the part that a newer file has too.
 fn after_way_back(ca: &CaState, current: &Section, votes: &[Vote<'_>]) -> Decision {
     let in_files = votes.iter().filter_map(|vote| vote.section);
     let mut newer = in_files.filter(|section| ca.ending_of(section).is_none());

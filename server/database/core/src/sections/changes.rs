@@ -79,10 +79,12 @@ impl<'a> Changes<'a> {
         }
     }
 
-    /// Takes over the users of feature level 4. All present members and all declared hosts are founders.
+    /// Takes over the users of feature level 4. The present members are founders, and in a new cluster, all declared hosts.
     fn start(&mut self, first: &SectionFile) {
         let members = u32::try_from(self.members.iter().count()).unwrap_or(u32::MAX);
-        self.ca.set_founders(first.declared_hosts.max(members));
+        let is_new = self.members.removed().is_empty();
+        let hosts = if is_new { first.declared_hosts } else { 0 };
+        self.ca.set_founders(hosts.max(members));
 
         let users = Vec::from_iter(self.ca.declared_users().map(|key| Section {
             kind: SectionKind::User.into(),
@@ -125,6 +127,14 @@ impl<'a> Changes<'a> {
         self.set(id, new.cloned(), Some(Ending::Edit), old);
     }
 
+    /// Keeps of a section only what this version of a later state has too.
+    pub(super) fn limit(&mut self, later: &Section) {
+        let id = section_id(later);
+        if let Some(current) = self.ca.section(&id) {
+            self.set(&id, lesser_section(current, later), None, None);
+        }
+    }
+
     /// Undoes what only the stolen host's file has, once a lockout has removed that host.
     pub(super) fn keep_what_remains(&mut self) {
         for id in self.ca.section_ids() {
@@ -132,12 +142,13 @@ impl<'a> Changes<'a> {
                 continue;
             };
             let remaining = self.in_files(&id);
-            let mut remaining = remaining.iter().map(|(_, section)| *section);
+            let remaining = remaining.iter().map(|(_, section)| *section);
             if !remaining
                 .clone()
                 .any(|section| covers(Some(section), Some(current)))
             {
-                let kept = remaining.find_map(|section| lesser_section(current, section));
+                let mut valid = remaining.filter(|section| self.ca.ending_of(section).is_none());
+                let kept = valid.find_map(|section| lesser_section(current, section));
                 self.set(&id, kept, None, None);
             }
         }

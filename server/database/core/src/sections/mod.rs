@@ -46,6 +46,7 @@ pub(crate) const fn is_affected_by(change: &CaOp) -> bool {
         change.op,
         Some(
             Op::FileReport(_)
+                | Op::SectionLimit(_)
                 | Op::UsersDeclare(_)
                 | Op::Revoke(_)
                 | Op::Unrevoke(_)
@@ -70,6 +71,7 @@ pub(crate) fn settle(
             changes.apply_report(report, auth);
             unreachable = &report.unreachable;
         }
+        Some(Op::SectionLimit(later)) => changes.limit(later),
         Some(Op::LockoutAdvance(_)) if has_sections => changes.keep_what_remains(),
         _ => {}
     }

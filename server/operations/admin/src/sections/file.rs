@@ -1,7 +1,7 @@
 //! Converts what this member's file declares to the sections that the members compare.
 
 use kvorum_admin_api::applications::KeyScope;
-use kvorum_core::ca::{CaState, section_id};
+use kvorum_core::ca::{SectionId, section_id, section_in};
 use kvorum_member::MemberHandle;
 use kvorum_member::duty::Failure;
 use kvorum_proto::kvorumpb::{DeclaredAccess, Section, SectionFile, SectionKind};
@@ -26,7 +26,7 @@ impl Declarations {
         }
     }
 
-    /// Returns the sections. A channel whose credentials cannot be read is as in `last`, or else as it is in effect.
+    /// Returns the sections. A channel whose credentials cannot be read is as in `last`, or else [unread](fill_unread).
     pub(super) async fn to_file(
         &self,
         member: &MemberHandle,
@@ -40,7 +40,7 @@ impl Declarations {
             sections.extend(self.users.iter().map(user));
             sections.extend(channels::seal(member, &self.channels.channels).await?);
             let unreadable = self.channels.unreadable.iter();
-            sections.extend(unreadable.filter_map(|name| unchanged_channel(name, last, &ca)));
+            sections.extend(unreadable.map(|name| unchanged_channel(name, last)));
         }
         sections.sort_by_key(section_id);
 
@@ -87,11 +87,30 @@ fn user(DeclaredUser { section, .. }: &DeclaredUser) -> Section {
     }
 }
 
-fn unchanged_channel(name: &str, last: Option<&SectionFile>, ca: &CaState) -> Option<Section> {
-    let id = (SectionKind::Channel, name.to_owned());
-    let section = match last {
-        Some(last) => kvorum_core::ca::section_in(last, &id),
-        None => ca.section(&id),
+fn unchanged_channel(name: &str, last: Option<&SectionFile>) -> Section {
+    let unread = Section {
+        kind: SectionKind::Channel.into(),
+        name: name.to_owned(),
+        ..Section::default()
     };
-    section.cloned()
+    let known = last.and_then(|last| section_in(last, &section_id(&unread)));
+    known.cloned().unwrap_or(unread)
+}
+
+/// Returns `file` with the given version of each channel that this host has never been able to read.
+pub(super) fn fill_unread<'a>(
+    file: &'a SectionFile,
+    version: impl Fn(&SectionId) -> Option<&'a Section>,
+) -> SectionFile {
+    let sections = file
+        .sections
+        .iter()
+        .filter_map(|section| match section.access {
+            Some(_) => Some(section),
+            None => version(&section_id(section)),
+        });
+    SectionFile {
+        sections: sections.cloned().collect(),
+        ..*file
+    }
 }

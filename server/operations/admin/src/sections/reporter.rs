@@ -3,7 +3,7 @@
 //! Only the host can tell an edit from an old file: a reverted disk has the file and the data directory of the same moment, while
 //! the cluster knows a later report. So the member keeps its last report in its data directory, and compares the file with that.
 
-use kvorum_core::ca::{is_same_section, section_id};
+use kvorum_core::ca::{is_same_section, section_id, section_in};
 use kvorum_member::duty::Failure;
 use kvorum_member::{AuthInfo, MemberHandle};
 use kvorum_pki::secret_files::{read_secret, write_secret};
@@ -12,7 +12,7 @@ use kvorum_storage::data_dir::SECTIONS;
 use prost::Message as _;
 use tokio::task::spawn_blocking;
 
-use super::file::Declarations;
+use super::file::{Declarations, fill_unread};
 
 pub(super) struct Reporter {
     /// What the file has declared when this member could first have reported it. That is no edit.
@@ -39,24 +39,27 @@ impl Reporter {
         unreachable: Vec<u64>,
         is_due: bool,
     ) -> Result<(), Failure> {
-        if self.last.is_none() {
-            let saved = load(member).await?;
-            self.is_saved = saved.is_some();
-            self.last = Some(match saved {
-                Some(saved) => saved,
-                None => self.first.to_file(member, None).await?,
-            });
-        }
+        let last = match self.last.clone() {
+            Some(last) => last,
+            None => self.baseline(member).await?,
+        };
+        let own = declarations.to_file(member, Some(&last)).await?;
 
-        let file = declarations.to_file(member, self.last.as_ref()).await?;
-        let before_edit = self.last.clone().filter(|last| !is_same_file(last, &file));
+        // The first readable version of a channel has arrived with the host, unless the site has been waiting for it.
         let ca_state = member.ca_state();
-        let stored = ca_state.section_file(member.identity().member_id);
-        let is_edited = before_edit.is_some();
+        let file = fill_unread(&own, |id| ca_state.section(id));
+        let before = fill_unread(&last, |id| {
+            ca_state.section_record(id).and(section_in(&file, id))
+        });
+        let before_edit = Some(before).filter(|before| !is_same_file(before, &file));
 
-        if is_due || is_edited || stored.is_none_or(|stored| !is_same_file(stored, &file)) {
+        let stored = ca_state.section_file(member.identity().member_id);
+        if is_due
+            || before_edit.is_some()
+            || stored.is_none_or(|stored| !is_same_file(stored, &file))
+        {
             let report = FileReport {
-                file: Some(file.clone()),
+                file: Some(file),
                 before_edit,
                 unreachable,
             };
@@ -69,13 +72,23 @@ impl Reporter {
                 .await?;
         }
 
-        self.is_saved &= !is_edited;
-        self.last = Some(file.clone());
+        self.is_saved &= is_same_file(&last, &own);
+        self.last = Some(own.clone());
         if !self.is_saved {
-            save(member, file).await?;
+            save(member, own).await?;
             self.is_saved = true;
         }
         Ok(())
+    }
+
+    async fn baseline(&mut self, member: &MemberHandle) -> Result<SectionFile, Failure> {
+        let saved = load(member).await?;
+        self.is_saved = saved.is_some();
+        let baseline = match saved {
+            Some(saved) => saved,
+            None => self.first.to_file(member, None).await?,
+        };
+        Ok(self.last.insert(baseline).clone())
     }
 }
 

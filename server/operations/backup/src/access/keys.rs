@@ -21,13 +21,8 @@ pub(super) fn remaining_keys(
     let mut ca = with_revocations(start, sources);
     ca.separate_revoked_keys();
 
-    for other in latest
-        .iter()
-        .map(|state| &state.ca)
-        .chain([start.chosen_ca])
-    {
-        ca.limit_sections(other);
-    }
+    ca.limit_sections(start.chosen_ca);
+    latest.iter().for_each(|state| ca.limit_sections(&state.ca));
 
     // Without a record, a withheld key could be neither listed nor accepted.
     if start.review == Review::ByAdministrator {

@@ -8,6 +8,7 @@ use kvorum_proto::kvorumpb::{
     DeclaredAccess, DeclaredFile, DeclaredRole, Section, SectionKind, UserSection, UsersDeclare,
 };
 
+use crate::ca::merge_timelines;
 use site::Site;
 
 fn shop(prefixes: &[&str]) -> Section {
@@ -184,17 +185,34 @@ fn restored_host_keeps_the_restored_access_and_removed_access_needs_every_host()
 }
 
 #[test]
-fn reverted_cluster_keeps_what_a_newer_file_has_too() {
-    let less = shop(&["/a/"]);
-    let mut reverted = Site::new([Some(&shop(&["/a/", "/b/"])); 3]);
-    let mut later = reverted.clone();
-    later.edit(0, Some(&less));
+fn way_back_with_old_files_keeps_what_both_states_have() {
+    let (first, second, both) = (shop(&["/a/"]), shop(&["/b/"]), shop(&["/a/", "/b/"]));
+    for (old, edits) in [(&both, vec![&first]), (&first, vec![&second, &both])] {
+        let mut earlier = Site::new([Some(old); 3]);
+        let mut later = earlier.clone();
+        for edit in edits {
+            later.edit(0, Some(edit));
+        }
+        earlier
+            .restore(&later, Some(old))
+            .assert_in_effect(Some(&first));
 
-    reverted.swap(0, Some(&less));
-    for change in reverted.ca.missed_revocations(&later.ca, &[].into()) {
-        reverted.apply(change.op.expect("is a change"));
+        // The disks are reverted.
+        let mut reconciled = merge_timelines(&[earlier.ca.clone(), later.ca.clone()], 0).ca;
+        reconciled.limit_sections(&later.ca);
+        for change in earlier.ca.missed_revocations(&reconciled, &[].into()) {
+            earlier.apply(change.op.expect("is a change"));
+        }
+        earlier.assert_in_effect(Some(&first));
     }
-    reverted.assert_in_effect(Some(&less));
+}
+
+#[test]
+fn restored_host_does_not_complete_the_deletion_of_an_application() {
+    let section = shop(&["/shop/"]);
+    let mut site = Site::new([Some(&section); 3]);
+    site.edit(0, None);
+    site.restore(&site, None).assert_in_effect(Some(&section));
 }
 
 #[test]

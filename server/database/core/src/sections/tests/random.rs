@@ -1,5 +1,7 @@
 //! Random edits, rollouts, rollbacks, spares, dead hosts and restores, checked against the promises of the manual.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use kvorum_proto::kvorumpb::{DeclaredRole, Section, SectionKind};
 use kvorum_test_support::{Rng, seeds};
 
@@ -176,7 +178,6 @@ impl Run {
 #[test]
 fn edits_take_effect_and_files_change_the_site_only_together() {
     for seed in seeds(300) {
-        println!("seed {seed}");
         let versions = versions(seed);
         let site = Site::new([versions[0].as_ref(); 3]);
         let mut run = Run {
@@ -188,7 +189,10 @@ fn edits_take_effect_and_files_change_the_site_only_together() {
             removed: Vec::new(),
             has_edited: false,
         };
-        (0..25).for_each(|_| run.step());
-        run.site.assert_stored();
+        let checked = catch_unwind(AssertUnwindSafe(|| {
+            (0..25).for_each(|_| run.step());
+            run.site.assert_stored();
+        }));
+        assert!(checked.is_ok(), "seed {seed}");
     }
 }

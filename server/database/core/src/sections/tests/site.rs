@@ -170,6 +170,7 @@ impl Site {
     pub(super) fn restore(&self, latest: &Self, section: Option<&Section>) -> Self {
         let mut ca = merge_timelines(&[latest.ca.clone(), self.ca.clone()], 0).ca;
         ca.limit_sections(&self.ca);
+        ca.limit_sections(&latest.ca);
 
         let mut site = self.clone();
         site.ca = ca.for_restored_cluster();
