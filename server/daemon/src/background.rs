@@ -6,8 +6,8 @@ use kvorum_admin::declared_users::DeclaredUsers;
 use kvorum_admin::health::forced_recovery::RecoveryCompletion;
 use kvorum_admin::history_exchange::HistoryExchange;
 use kvorum_admin::notifications::HealthPings;
-use kvorum_admin::{Admin, health, notifications, queries, unsaved_changes};
 use kvorum_admin::sections::Sections;
+use kvorum_admin::{Admin, health, notifications, queries, unsaved_changes};
 use kvorum_member::auto_compaction::{CompactionForDisk, ScheduledCompaction};
 use kvorum_member::duty::{self, Duty};
 use kvorum_member::{

@@ -284,8 +284,9 @@ fn restore_serves_alone_unless_it_finds_another_cluster() {
     assert!(!hosts[1].log().contains("ready to serve"));
     assert!(until(|| as_shop(&hosts[0], &["get", "/order"])).contains("first"));
 
-    // The wait ends with its cause.
+    // The wait ends with its cause, but not because that host is silent.
     wipe(&mut hosts[0]);
+    hosts[0].spawn();
     until(|| as_shop(&hosts[1], &["put", "/order", "second"]));
 }
 

@@ -14,7 +14,7 @@ use super::host_state::{HostState, is_same_cluster};
 pub enum LoneRestore {
     /// No host that has responded is in another cluster, or those clusters yield to this one.
     Serve,
-    /// The hosts at these positions of the list are in another cluster.
+    /// The hosts at these positions of the list are in another cluster, or may be.
     Wait(Vec<usize>),
 }
 
@@ -33,7 +33,11 @@ impl LoneRestore {
         };
 
         let positions = 0..hosts.len();
-        let obstacles = positions.filter(|host| hosts[*host].member().is_some_and(is_obstacle));
+        let obstacles = positions.filter(|host| match &hosts[*host] {
+            HostState::Member(other) => is_obstacle(other),
+            HostState::OtherSecret => true,
+            HostState::Unknown(_) | HostState::Empty(_) => false,
+        });
         match Vec::from_iter(obstacles) {
             obstacles if obstacles.is_empty() => Self::Serve,
             obstacles => Self::Wait(obstacles),
@@ -70,12 +74,13 @@ mod tests {
 
         for other in [
             HostState::Unknown(String::new()),
-            HostState::OtherSecret,
             HostState::Empty(EmptyHost::default()),
             HostState::Member(own.clone()),
         ] {
             assert_eq!(decide(other), LoneRestore::Serve);
         }
+
+        assert_eq!(decide(HostState::OtherSecret), LoneRestore::Wait(vec![1]));
 
         let original_without_quorum = restored(0);
         let completed_by_other_hosts = MemberHost {

@@ -41,18 +41,27 @@ impl MemberHandle {
         let ids = members.iter().map(|member| MemberId(member.id));
         let others: Vec<_> = ids.filter(|id| *id != own_id).collect();
 
-        let index_reports = members.iter().map(|member| IndexReport {
-            id: member.id,
-            is_voter: !member.is_learner,
-            limit_bytes: match MemberId(member.id) {
-                id if id == own_id => Some(self.shared.options.index_bytes_max),
-                id => report(id).map(index_limit_bytes),
-            },
+        let (index_bytes, leases) = self.shared.irreclaimable_stored();
+        let own = &self.shared.memory;
+        let index_reports = members.iter().map(|member| {
+            let sizes = match MemberId(member.id) {
+                id if id == own_id => Some((
+                    self.shared.options.index_bytes_max,
+                    own.pool.capacity_bytes(),
+                )),
+                id => report(id)
+                    .map(|peer| (index_limit_bytes(peer), memory_usage(peer).capacity_bytes)),
+            };
+            let pool_bytes = sizes.map_or(0, |(_, pool_bytes)| pool_bytes);
+            IndexReport {
+                id: member.id,
+                is_voter: !member.is_learner,
+                limit_bytes: sizes.map(|(limit_bytes, _)| limit_bytes),
+                room_bytes: pool_bytes.saturating_sub(own.lease_bytes(leases)),
+            }
         });
-        let (index_bytes, _) = self.shared.irreclaimable_stored();
-        self.shared
-            .memory
-            .set_index_reports(&Vec::from_iter(index_reports), index_bytes);
+        let is_current = self.is_ready() && self.leader() != 0;
+        own.set_index_reports(&Vec::from_iter(index_reports), index_bytes, is_current);
 
         let memory = others
             .iter()

@@ -1,7 +1,9 @@
 //! Lets a restored cluster whose original is gone serve without a majority of the declared hosts.
 
+use std::collections::BTreeMap;
+
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
-use kvorum_core::formation::{LoneRestore, later_restore};
+use kvorum_core::formation::{HostState, LoneRestore, later_restore};
 use kvorum_member::{FOUNDERS_WAIVED_RECORD, RecordError};
 use kvorum_telemetry::Condition;
 use tracing::info;
@@ -16,7 +18,11 @@ const OTHER_CLUSTER: Condition = Condition::new(
 );
 
 /// Queries the declared hosts once if this cluster is restored and still forming, and ends its wait if they allow it.
-pub(super) async fn run_round(own: &OwnState) -> Result<(), RecordError> {
+/// `responses` has the last response of each host, by name.
+pub(super) async fn run_round(
+    own: &OwnState,
+    responses: &mut BTreeMap<String, HostState>,
+) -> Result<(), RecordError> {
     let handle = &own.handle;
     let options = handle.transport().formation();
     let Some(options) = options.filter(|_| own.is_forming_after_restore()) else {
@@ -26,7 +32,15 @@ pub(super) async fn run_round(own: &OwnState) -> Result<(), RecordError> {
     };
 
     let state = own.get();
-    let hosts = query_hosts(handle, &options.hosts, &state, &[]).await;
+    let mut hosts = query_hosts(handle, &options.hosts, &state, &[]).await;
+
+    // A cluster that misses a query, or restarts, is not gone.
+    for (host, response) in options.hosts.iter().zip(&mut hosts) {
+        match (&*response, responses.get(&host.name)) {
+            (HostState::Unknown(_), Some(last)) => response.clone_from(last),
+            _ => drop(responses.insert(host.name.clone(), response.clone())),
+        }
+    }
     own.set_yields_to(later_restore(&state, &hosts));
 
     // The original of a drill may be running where no query reaches it.
@@ -40,8 +54,9 @@ pub(super) async fn run_round(own: &OwnState) -> Result<(), RecordError> {
             let others = listed.filter(|(position, _)| positions.contains(position));
             let names = Vec::from_iter(others.map(|(_, host)| host.name.as_str()));
             let detail = format!(
-                "This restored cluster serves no clients while another cluster runs on {}. Stop kvorum on the hosts of \
-                 the cluster that you do not want, and run `kvorum recover set-aside` there.",
+                "This restored cluster serves no clients while another cluster runs on {}. A host with another bootstrap \
+                 secret counts as one. Stop kvorum on the hosts of the cluster that you do not want, run `kvorum recover \
+                 set-aside` there, and start it again. If those hosts stay off, restart this member.",
                 names.join(", ")
             );
             handle.local_checks().set(OTHER_CLUSTER, Some(detail));

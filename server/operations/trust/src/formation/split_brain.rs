@@ -1,6 +1,7 @@
 //! Queries the declared hosts that are not connected as peers, and stops this member if they run a superior cluster, or one
 //! that rejects it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
@@ -35,6 +36,7 @@ const DISPLACED_DETAIL: &str = "This member has the site's earlier data, but the
 pub(crate) struct SplitBrainWatch {
     own: OwnState,
     untrusted_rounds: u32,
+    responses: BTreeMap<String, HostState>,
 }
 
 impl SplitBrainWatch {
@@ -42,6 +44,7 @@ impl SplitBrainWatch {
         Self {
             own,
             untrusted_rounds: 0,
+            responses: BTreeMap::new(),
         }
     }
 }
@@ -53,7 +56,7 @@ impl Duty for SplitBrainWatch {
     const PAUSES_FIRST: bool = true;
 
     async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
-        let waived = lone_restore::run_round(&self.own).await;
+        let waived = lone_restore::run_round(&self.own, &mut self.responses).await;
 
         let peers = member.peers();
         let is_untrusted = peers.iter().all(|peer| !peer.is_connected)

@@ -136,8 +136,15 @@ impl MemberMemory {
     }
 
     /// Records the limits of all members, and the size of the key index that no compaction can free.
-    pub(crate) fn set_index_reports(&self, reports: &[IndexReport], index_bytes: usize) {
-        self.index_limits.lock().update(reports, index_bytes);
+    pub(crate) fn set_index_reports(
+        &self,
+        reports: &[IndexReport],
+        index_bytes: usize,
+        is_current: bool,
+    ) {
+        self.index_limits
+            .lock()
+            .update(reports, index_bytes, is_current);
     }
 
     /// Returns the IDs of the members that cannot hold the keys. They limit neither keys nor leases.
@@ -169,7 +176,7 @@ impl MemberMemory {
     }
 
     /// Returns the memory of this many leases and of their keys, with the reserve for a revocation, in bytes.
-    fn lease_bytes(&self, leases: usize) -> usize {
+    pub(crate) fn lease_bytes(&self, leases: usize) -> usize {
         // When leases expire, the pool is credited with their copies of the keys, but the allocator keeps most of those pages.
         // Counting the copies twice leaves that much for the deletions.
         let key_bytes = 2 * self.lease_keys.attached_bytes();

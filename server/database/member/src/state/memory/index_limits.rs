@@ -15,6 +15,8 @@ pub(crate) struct IndexReport {
     pub(crate) is_voter: bool,
     /// Largest key index that the member can hold, in bytes. `None` while it is disconnected.
     pub(crate) limit_bytes: Option<usize>,
+    /// What the leases leave of its pool, in bytes.
+    pub(crate) room_bytes: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +39,8 @@ struct Limit {
 pub(crate) struct IndexLimits {
     members: BTreeMap<u64, Limit>,
     index_bytes: usize,
+    /// True if `index_bytes` was that of the cluster, and not of a member that has yet to catch up.
+    was_current: bool,
 }
 
 /// Adds what concurrent writes and the memory of equal hosts differ by.
@@ -45,19 +49,21 @@ const fn with_tolerance(bytes: usize) -> usize {
 }
 
 impl IndexLimits {
-    /// Records the reports of all members, and the size of the key index that no compaction can free.
-    pub(crate) fn update(&mut self, reports: &[IndexReport], index_bytes: usize) {
+    /// Records the reports of all members, and the size of the key index that no compaction can free. `is_current` says
+    /// that this member has caught up.
+    pub(crate) fn update(&mut self, reports: &[IndexReport], index_bytes: usize, is_current: bool) {
         let limit_of = |report: &IndexReport| {
             let previous = self.members.get(&report.id);
             let bytes = report.limit_bytes.or(previous.map(|limit| limit.bytes))?;
             let unchanged = previous.filter(|limit| limit.bytes == bytes && limit.is_voter);
+            let usable_bytes = bytes.min(report.room_bytes);
 
             // The writes that reach a limit also pass it. That must not make its voter too small, and so lift the limit.
             let too_small_bytes = match unchanged.map_or(Fit::Unknown, |limit| limit.fit) {
-                _ if !report.is_voter => bytes,
-                Fit::Fits => bytes.saturating_add(bytes / 2),
-                Fit::Unknown => with_tolerance(bytes),
-                Fit::TooSmall => bytes,
+                _ if !report.is_voter => usable_bytes,
+                Fit::Fits if self.was_current => bytes.saturating_add(bytes / 2),
+                Fit::Fits | Fit::Unknown => with_tolerance(usable_bytes),
+                Fit::TooSmall => usable_bytes,
             };
             let fit = match report.limit_bytes {
                 None => Fit::Unknown,
@@ -75,6 +81,7 @@ impl IndexLimits {
 
         self.members = reports.iter().filter_map(limit_of).collect();
         self.index_bytes = index_bytes;
+        self.was_current = is_current;
     }
 
     /// Returns the voter that limits the key index, and its limit in bytes. If none fits, that is the largest.
@@ -130,10 +137,12 @@ mod tests {
             id,
             is_voter: id != 3,
             limit_bytes: (mib > 0).then_some(mib * MIB),
+            room_bytes: usize::MAX,
         };
         limits.update(
             &Vec::from_iter((1..).zip(reported).map(report)),
             index * MIB,
+            true,
         );
 
         let (_, bytes) = limits.limiting_voter().expect("a voter has reported");
@@ -160,6 +169,29 @@ mod tests {
         for (what, reported, index, limit, too_small) in steps {
             let expected = (limit, too_small.to_vec());
             assert_eq!(update(&mut limits, reported, index), expected, "{what}");
+        }
+    }
+
+    #[test]
+    fn voter_that_is_already_too_small_limits_nothing() {
+        let reports = |room: usize| {
+            [(1, 900, 900), (2, 100, room)].map(|(id, limit, room)| IndexReport {
+                id,
+                is_voter: true,
+                limit_bytes: Some(limit * MIB),
+                room_bytes: room * MIB,
+            })
+        };
+
+        let mut full_of_leases = IndexLimits::default();
+        full_of_leases.update(&reports(40), 80 * MIB, true);
+        let mut caught_up = IndexLimits::default();
+        caught_up.update(&reports(100), 90 * MIB, false);
+        caught_up.update(&reports(100), 130 * MIB, true);
+
+        for limits in [full_of_leases, caught_up] {
+            assert_eq!(limits.limiting_voter(), Some((1, 900 * MIB)));
+            assert_eq!(limits.too_small(), BTreeSet::from([2]));
         }
     }
 
