@@ -156,7 +156,7 @@ fn list(paths: &[PathBuf]) -> String {
 fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
         ErrorKind::PermissionDenied => {
-            "make the member's user the owner of the directory: with chown, or on SMB and exFAT with the mount option uid="
+            "mount its disk or share, or make the member's user the owner of the directory: with chown, or on SMB and exFAT with the mount option uid="
         }
         ErrorKind::ReadOnlyFilesystem => "add the directory to the service's ReadWritePaths",
         _ => "create or mount it, writable by the member's user",
