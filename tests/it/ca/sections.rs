@@ -133,7 +133,7 @@ fn upgrade_keeps_an_application_whose_section_was_deleted_before() {
     host.stop();
     write_file(&host, &without_shop);
     host.start();
-    host.run_ok(&["upgrade", "finalize", "--yes"]);
+    host.run_ok(&["upgrade", "finalize"]);
     until(|| fs::metadata(host.data_dir.join("sections")));
 
     write_file(&host, &without_shop.replace("/kept/", "/edited/"));

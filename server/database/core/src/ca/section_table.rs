@@ -154,8 +154,8 @@ impl CaState {
         writes.append(&mut self.writes);
     }
 
-    /// Keeps of each section only what `other`, another state of this site, has in effect too. If that state is from before
-    /// these tables, the cluster starts from its hosts' files, as a new one does.
+    /// Keeps of each section only what `other`, another state of this site, has in effect too. If that state has no
+    /// sections, the cluster starts from its hosts' files, as a new one does.
     pub fn limit_sections(&mut self, other: &Self) {
         if other.sections.start.is_none() {
             self.sections = SectionTable::default();
@@ -178,9 +178,13 @@ impl CaState {
         self.writes.clear();
     }
 
-    /// Forgets all files, for a restored cluster. What is in effect stays, and the files of its new hosts arrive with them.
+    /// Forgets all files, for a restored cluster. What is in effect stays, and the files of its new hosts arrive with them. A site
+    /// that has never had a section has no old files either, so it starts from those of its new hosts.
     pub(super) fn forget_section_files(&mut self) {
         self.sections.files.clear();
+        self.sections
+            .start
+            .take_if(|_| self.sections.records.is_empty());
         if let Some(start) = &mut self.sections.start {
             start.founders_left = 0;
         }
