@@ -127,11 +127,17 @@ impl<'a> Changes<'a> {
         self.set(id, new.cloned(), Some(Ending::Edit), old);
     }
 
-    /// Keeps of a section only what this version of a later state has too.
+    /// Keeps of a section only what this version of a later state has too. The rest ends as by an edit, or the old files
+    /// would agree on it again at once.
     pub(super) fn limit(&mut self, later: &Section) {
         let id = section_id(later);
         if let Some(current) = self.ca.section(&id) {
-            self.set(&id, lesser_section(current, later), None, None);
+            self.set(
+                &id,
+                lesser_section(current, later),
+                Some(Ending::Edit),
+                None,
+            );
         }
     }
 
