@@ -86,7 +86,8 @@ async fn etcd_rejects_data_dir_until_converted() {
     assert_eq!(run_once(&kvorum, &dir, "").await, "by etcd");
 }
 
-#[tokio::test]
+// A stop waits for a client whose runtime is blocked.
+#[tokio::test(flavor = "multi_thread")]
 async fn rejects_partial_restore_or_wipe() {
     let Some(etcd) = reference::etcd() else {
         return;

@@ -10,7 +10,6 @@ use prost::Message as _;
 use super::join_tokens::NAME_BYTES;
 use super::persistence::{CaTableKey, METADATA_KEY};
 use super::rotation::{DER_BYTES, is_der, is_issuer};
-use super::section_table::check_report;
 use super::{CaError, CaState, KeyStep};
 use crate::backend::MetadataWrite;
 use crate::command_result::CommandResult;
@@ -98,7 +97,7 @@ impl CaState {
             Op::UsersDeclare(_) if self.has_sections() => {}
             Op::UsersDeclare(report) => self.declare_users(report, members, now_unix_s)?,
             // `sections::settle` applies these, together with the users.
-            Op::FileReport(report) => check_report(report, members)?,
+            Op::FileReport(report) => Self::check_report(report, members)?,
             Op::SectionLimit(_) => {}
         }
         Ok(CommandResult::Done)

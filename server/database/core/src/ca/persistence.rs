@@ -5,13 +5,12 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
     AdmissionRecord, CaMetadata, ClientKey, DeclaredFile, DeclaredKey, JoinToken, KeyCutoff,
-    MemberCaStatus, Revocation, RootCaRecord, SectionFile, SectionRecord,
+    MemberCaStatus, Revocation, RootCaRecord, SectionFile, SectionKind, SectionRecord,
 };
 use prost::{DecodeError, Message};
 
 use super::CaState;
 use super::removed_members::self_issuer;
-use super::section_table::SectionId;
 use crate::backend::MetadataWrite;
 use crate::types::MemberId;
 
@@ -36,7 +35,7 @@ pub(super) enum CaTableKey<'a> {
     DeclaredKey(&'a DeclaredKey),
     SectionsStart,
     SectionFile(MemberId),
-    Section(&'a SectionId),
+    Section(&'a (SectionKind, String)),
 }
 
 impl CaTableKey<'_> {

@@ -58,21 +58,21 @@ fn is_well_formed(file: &SectionFile) -> bool {
     ids.is_sorted_by(|first, second| first < second) && sections.all(is_valid)
 }
 
-pub(super) fn check_report(
-    report: &FileReport,
-    members: &ClusterMembership,
-) -> Result<(), CaError> {
-    let is_valid = report.file.as_ref().is_some_and(|file| {
-        is_well_formed(file) && members.get(MemberId(file.member_id)).is_some()
-    });
-    if is_valid && report.before_edit.iter().all(is_well_formed) {
-        Ok(())
-    } else {
-        Err(CaError::Malformed)
-    }
-}
-
 impl CaState {
+    pub(super) fn check_report(
+        report: &FileReport,
+        members: &ClusterMembership,
+    ) -> Result<(), CaError> {
+        let is_valid = report.file.as_ref().is_some_and(|file| {
+            is_well_formed(file) && members.get(MemberId(file.member_id)).is_some()
+        });
+        if is_valid && report.before_edit.iter().all(is_well_formed) {
+            Ok(())
+        } else {
+            Err(CaError::Malformed)
+        }
+    }
+
     /// Returns `true` if these tables decide on access, as they do from the first report at feature level 5 on.
     #[must_use]
     pub const fn has_sections(&self) -> bool {
