@@ -154,7 +154,7 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_body(StopBulkChange, User, bulk::stop),
     with_body(DeletePrefix, User, bulk::delete),
     with_query(ListDeletions, SignedIn, deletions::deletions),
-    with_body(PlanKeys, User, plan::preview).read_only(),
+    with_body(PlanKeys, User, plan::preview).accepting(writes::body_bytes_max).read_only(),
     with_body(ApplyPlan, User, plan::apply).accepting(writes::body_bytes_max),
     with_query(ImportKeys, User, plan::import),
     with_query(ListChanges, SignedIn, changes::list),
