@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use std::process::Stdio;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::{http, until::until};
@@ -102,6 +103,33 @@ fn large_deletions_are_events_that_can_be_undone() {
     }
     assert_eq!(member.run_ok(&["keys", "export"]), before);
     assert_eq!(get(&member, "keys/deletions"), json!([]));
+}
+
+#[test]
+#[ignore = "slow tier: long"]
+fn deletion_through_all_members_is_one_event_that_can_be_undone() {
+    let cluster = Cluster::start("incident-spread-deletion", 3);
+    let first = &cluster.members[0];
+    fill(first, "app/", 150, 1);
+    let before = first.run_ok(&["keys", "export"]);
+
+    std::thread::scope(|scope| {
+        for (member, start) in cluster.members.iter().zip([0, 50, 100]) {
+            let delete = |number| json!({"request_delete_range": {"key": STANDARD.encode(format!("app/{number:04}"))}});
+            let txn = json!({"success": Vec::from_iter((start..start + 50).map(delete))});
+            let stream = TcpStream::connect(member.address()).expect("the member listens");
+            scope.spawn(move || {
+                let headers = ["Content-Type: application/json"];
+                let response = http::request(stream, "POST /v3/kv/txn", &headers, &txn.to_string());
+                assert_eq!(response.expect("a response").status, 200);
+            });
+        }
+    });
+
+    let event = events(first, "deletion", 1).remove(0).to_string();
+    assert!(event.contains("150 keys"), "{event}");
+    first.run_ok(&["keys", "rollback", "app/", "--prefix", "--yes"]);
+    assert_eq!(first.run_ok(&["keys", "export"]), before);
 }
 
 #[test]
