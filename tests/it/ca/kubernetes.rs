@@ -39,6 +39,7 @@ fn start_apiserver(
         &format!("--etcd-certfile={}", files.cert.display()),
         &format!("--etcd-keyfile={}", files.key.display()),
         &format!("--secure-port={port}"),
+        "--etcd-compaction-interval=0",
         "--bind-address=127.0.0.1",
         "--advertise-address=127.0.0.1",
         "--endpoint-reconciler-type=none",
@@ -93,7 +94,7 @@ fn apiserver_runs_through_rotation_and_rolling_restart() {
     let files = cluster.members[0].issue(
         &dir.path().join("etcd"),
         "apiserver",
-        &["--managed", "--all-keys"],
+        &["--managed", "--prefix=/registry/"],
     );
     let loaded = certificates(&files.roots);
     let urls: Vec<String> = cluster.members.iter().map(|member| member.url()).collect();

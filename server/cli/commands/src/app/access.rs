@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{ArgGroup, Args};
+use kvorum_admin_api::KUBERNETES_PREFIX;
 use kvorum_admin_api::applications::{
     GrantAccessRequest, KeyScope, Prefixes, ROLE_PREFIX, UpdateAccessRequest, describe_keys,
 };
@@ -21,7 +22,7 @@ pub(super) struct AccessArgs {
     /// Grant access to the keys that start with this prefix; may be repeated
     #[arg(long)]
     prefix: Vec<String>,
-    /// Grant access to all keys, including compaction, as kube-apiserver needs it
+    /// Grant access to all keys, including compaction
     #[arg(long)]
     all_keys: bool,
     /// Deny writes
@@ -158,6 +159,7 @@ impl Holder for AccessArgs {
     }
 
     fn suits_kubernetes(&self) -> bool {
-        self.all_keys && !self.read_only
+        let covers_objects = |prefix: &String| prefix.as_bytes() == KUBERNETES_PREFIX;
+        (self.all_keys || self.prefix.iter().any(covers_objects)) && !self.read_only
     }
 }

@@ -29,8 +29,8 @@ pub(super) fn usage_hint(
     );
     if suits_kubernetes {
         text += &format!(
-            "\nkube-apiserver, if this user has access to all keys:\n  \
-             --etcd-servers={urls} --etcd-cafile={ca} --etcd-certfile={cert} --etcd-keyfile={key}\n"
+            "\nkube-apiserver, if this user has access to /registry/:\n  \
+             --etcd-servers={urls} --etcd-cafile={ca} --etcd-certfile={cert} --etcd-keyfile={key} --etcd-compaction-interval=0\n"
         );
     }
     text
