@@ -220,3 +220,36 @@ fn undo_finds_later_changes_beyond_the_first_page_of_keys() {
     run(&member, &format!("{undo} --exclude=/shop/399 --yes")).expect("as advised");
     assert_eq!(names(&member), "/shop/399");
 }
+
+#[test]
+fn rollback_keeps_a_differing_value_only_on_request() {
+    let member = Member::plain(&TestDir::new("keys-kept-value")).started();
+    for line in [
+        "put /shop/price 10",
+        "put /shop/stock 7",
+        "put /shop/price 9999",
+        "del /shop/stock",
+    ] {
+        run(&member, line).expect(line);
+    }
+    let values = || member.run_ok(&["get", "--prefix", "/shop/", "--print-value-only"]);
+
+    for keys in ["/shop/price", "--prefix /shop/"] {
+        let error =
+            run(&member, &format!("keys rollback {keys} --revision 3 --yes")).expect_err(keys);
+        assert!(
+            error.contains("--overwrite") && error.contains("--missing-only"),
+            "{error}"
+        );
+        assert_eq!(values(), "9999\n");
+    }
+
+    let rollback = "keys rollback --prefix /shop/ --revision 3 --yes";
+    run(&member, &format!("{rollback} --missing-only")).expect("recreates");
+    assert_eq!(values(), "9999\n7\n");
+    run(&member, &format!("{rollback} --overwrite")).expect("overwrites");
+    assert_eq!(values(), "10\n7\n");
+
+    let renamed = run(&member, "keys rename --prefix /shop/ /store/ --yes").expect("renames");
+    assert!(renamed.ends_with("Done: 2 renamed.\n"), "{renamed}");
+}

@@ -5,6 +5,7 @@ mod doubts;
 mod exporter;
 mod files;
 mod jobs;
+mod kubernetes;
 mod model;
 mod sources;
 mod stored;

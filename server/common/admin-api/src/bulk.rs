@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ByteString;
 use crate::changes::RevisionRange;
 use crate::plan::KeyPlan;
+use crate::{ByteString, format};
 
 /// Request to delete all keys with a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,6 +114,16 @@ impl BulkChange {
     #[must_use]
     pub const fn written(&self) -> u64 {
         self.created + self.replaced + self.deleted
+    }
+
+    /// Counts the keys that a rename has moved, such as `5 renamed`. Returns `None` for other operations.
+    #[must_use]
+    pub fn describe_renamed(&self) -> Option<String> {
+        let renamed = format::count(self.written());
+        (self.kind == BulkChangeKind::Rename).then(|| match self.replaced {
+            0 => format!("{renamed} renamed"),
+            keys => format!("{renamed} renamed, overwriting {}", format::count(keys)),
+        })
     }
 }
 

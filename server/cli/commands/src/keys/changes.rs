@@ -103,14 +103,10 @@ fn describe(list: &ChangeList, prefix: &[u8]) -> Result<String> {
 }
 
 fn revisions(entry: &ChangeEntry) -> String {
-    let range = RevisionRange {
-        first: entry.first_revision,
-        last: entry.last_revision,
-    };
     if entry.is_partial {
-        format!("<{}-{}", range.first, range.last)
+        format!("<{}-{}", entry.first_revision, entry.last_revision)
     } else {
-        range.to_string()
+        RevisionRange::format_list(&entry.revisions())
     }
 }
 
@@ -132,7 +128,7 @@ fn row(entry: &ChangeEntry, prefix: &[u8]) -> [String; 5] {
     [
         revisions(entry),
         time.unwrap_or_else(|| "unknown".to_owned()),
-        entry.author.to_string(),
+        entry.describe_author(),
         counts.join(" "),
         entry.describe_keys(prefix, escaped),
     ]

@@ -75,7 +75,8 @@ impl CopyArgs {
             total(&plan) > 0 || plan.unchanged > 0,
             "nothing was written: all keys have a lease, or are left out"
         );
-        self.plan.confirm("Write these keys?", "written")?;
+        let question = format!("Write {}?", plan.select(&[]).describe_keys());
+        self.plan.confirm(&question, "written")?;
         let is_rename = matches!(request.source, KeySource::Rename(_));
         let unmoved = plan.describe_unmoved(&[]).filter(|_| is_rename);
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
+use kvorum_admin_api::changes::RevisionRange;
 use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::plan::{ApplyPlanRequest, KeyPlan, PlanAction, PlanRequest, PlannedKey};
 use kvorum_admin_api::queries::BulkChangeQuery;
@@ -51,17 +52,17 @@ impl PlanArgs {
 
     /// Prints a plan unless the output is JSON.
     pub(super) fn preview(&self, plan: &KeyPlan) -> Result<()> {
-        if !self.json.is_set && !plan.keys.is_empty() {
-            let rows = plan.keys.iter().map(row);
-            crate::print(&table(["ACTION", "KEY", "DIFFERENCE"], rows));
-        }
-        self.summarize(plan)
+        self.show(plan, &plan.keys)
     }
 
     /// Like [`Self::preview`], without the table of the keys.
     pub(super) fn summarize(&self, plan: &KeyPlan) -> Result<()> {
+        self.show(plan, &[])
+    }
+
+    fn show(&self, plan: &KeyPlan, listed: &[PlannedKey]) -> Result<()> {
         if !self.json.is_set {
-            crate::print(&describe(plan)?);
+            crate::print(&describe(plan, listed)?);
         }
 
         if let Some(key) = plan.denied().next() {
@@ -77,24 +78,36 @@ impl PlanArgs {
 
     /// Fails unless the user confirms. `verb` completes "nothing was".
     pub(super) fn confirm(&self, question: &str, verb: &str) -> Result<()> {
-        // With --json, the user has seen no preview to confirm.
         ensure!(
-            self.yes || (!self.json.is_set && crate::confirm(question)?),
+            self.yes || crate::confirm(question)?,
             "nothing was {verb}\nTo continue without confirmation, add --yes."
         );
         Ok(())
     }
 }
 
-fn describe(plan: &KeyPlan) -> Result<String> {
-    let mut text = describe_unlisted(plan);
-
+/// Formats the counts of a plan, the `listed` keys, and what else to know before confirming.
+fn describe(plan: &KeyPlan, listed: &[PlannedKey]) -> Result<String> {
     let selection = plan.select(&[]);
-    let counts = [
-        format::plural(selection.keys, "key", "keys") + " to write",
-        plan.describe_untouched(),
-    ];
-    writeln!(text, "{}.", counts.join(", ").trim_end_matches(", "))?;
+    let mut text = format::plural(selection.keys, "key", "keys") + " to write";
+    let actions = Vec::from_iter(selection.counts().map(|(_, count)| count));
+    if !actions.is_empty() {
+        write!(text, " ({})", actions.join(", "))?;
+    }
+    let kept = (plan.keep > 0).then(|| format::count(plan.keep) + " with another value");
+    let untouched = Some(plan.describe_untouched()).filter(|text| !text.is_empty());
+    for count in kept.into_iter().chain(untouched) {
+        write!(text, ", {count}")?;
+    }
+    text += ".\n";
+
+    if !listed.is_empty() {
+        text += &table(["ACTION", "KEY", "DIFFERENCE"], listed.iter().map(row));
+        text += &describe_unlisted(plan);
+    }
+    for note in &plan.notes {
+        writeln!(text, "{}", escape_for_terminal(note))?;
+    }
     if selection.keys > 0 {
         writeln!(text, "{}", selection.describe())?;
     }
@@ -160,11 +173,10 @@ pub(super) fn undo_advice(flags: &ConnectionFlags, prefix: &[u8], change: &BulkC
         return String::new();
     }
 
-    let revisions = Vec::from_iter(change.written_revisions.iter().map(ToString::to_string));
     let command = flags.command(&format!(
         "keys rollback --prefix {} --undo {}",
         shell_key(prefix),
-        revisions.join(",")
+        RevisionRange::format_list(&change.written_revisions)
     ));
     format!("To roll this back:\n  {command}\n")
 }
@@ -267,6 +279,10 @@ pub(super) fn check_ended(change: &BulkChange) -> Result<()> {
 
 /// Formats the numbers of written keys.
 pub(super) fn counts(change: &BulkChange) -> String {
+    if let Some(renamed) = change.describe_renamed() {
+        return renamed;
+    }
+
     let [created, replaced, deleted] =
         [change.created, change.replaced, change.deleted].map(format::count);
     match change.deleted {

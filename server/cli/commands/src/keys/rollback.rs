@@ -2,21 +2,25 @@
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
+use std::str::FromStr as _;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
 use kvorum_admin_api::changes::{ChangeDetail, RevisionRange};
 use kvorum_admin_api::display::escaped;
-use kvorum_admin_api::plan::{KeyPlan, KeySource, LastChange, PlanRequest};
+use kvorum_admin_api::plan::{
+    KeyPlan, KeySource, LastChange, NamespaceSource, PastState, PlanRequest,
+};
 use kvorum_admin_api::queries::{ChangeQuery, RevisionQuery};
 use kvorum_admin_api::{
-    ByteString, ChangeAuthor, ErrorCode, PrefixDeletion, base64, endpoints, format,
+    ByteString, ChangeAuthor, ErrorCode, KUBERNETES_PREFIX, PrefixDeletion, base64, endpoints,
+    format,
 };
 use kvorum_settings::BACKUP_TARGET;
 use serde::Serialize;
 
 use super::plan::{PlanArgs, apply, counts, exclude_flags, request_plan, total, undo_advice};
-use crate::backup::browse::PointArgs;
+use crate::backup::browse::{PointArgs, View};
 use crate::client::{AdminClient, ClientError};
 use crate::output::escape::{escape_for_terminal, shell_key};
 
@@ -25,30 +29,42 @@ With --at or --revision, reads the keys from the store's history, or from the ba
 has been compacted. Without either option, rolls back the latest deletion of 100 or more keys that
 included KEY.
 
-Shows a preview and asks for confirmation. Without a terminal, or with --json, it fails unless
---yes is given. A key that changes after the preview is never overwritten, and keys with a lease
-are left alone. Only --prune and --undo delete keys.";
+Missing keys are recreated. If a key has another value now, the command writes nothing unless
+--overwrite, --prune or --missing-only says what to do with it.
+
+With --namespace, recreates a deleted Kubernetes namespace and its missing objects as they were
+before it was marked for deletion. KEY is then the API server's prefix, by default /registry/.
+
+Shows a preview and asks for confirmation. Without a terminal, it fails unless --yes is given. A key
+that changes after the preview is never overwritten, and keys with a lease are left alone. Only
+--prune and --undo delete keys.";
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct RollbackArgs {
     /// Key, or prefix with --prefix
     // The ID `key` belongs to the flag `--key`.
-    #[arg(id = "name", value_name = "KEY")]
-    key: OsString,
+    #[arg(id = "name", value_name = "KEY", required_unless_present = "namespace")]
+    key: Option<OsString>,
     /// Roll back all keys that start with KEY
     #[arg(long)]
     prefix: bool,
-    /// Also replace the values of existing keys; by default only missing keys are recreated
+    /// Also replace the values of existing keys
     #[arg(long)]
     overwrite: bool,
+    /// Only recreate missing keys, and keep the values of existing ones
+    #[arg(long, conflicts_with_all = ["overwrite", "prune", "undo"])]
+    missing_only: bool,
     /// Roll back completely: also overwrite, and delete the keys that did not exist then
     #[arg(long)]
     prune: bool,
     /// Undo the changes of these revisions, such as 12-15, and touch only their keys. An import prints its revisions, and `kvorum keys changes KEY` lists all
-    #[arg(long, value_name = "REVISIONS", value_parser = parse_revisions, value_delimiter = ',', requires = "prefix")]
+    #[arg(long, value_name = "REVISIONS", value_parser = RevisionRange::from_str, value_delimiter = ',', requires = "prefix")]
     #[arg(conflicts_with_all = ["at", "revision", "timeline", "prune"])]
     undo: Vec<RevisionRange>,
+    /// Bring back this Kubernetes namespace with its objects, and touch nothing else
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["overwrite", "prune", "undo", "timeline"])]
+    namespace: Option<String>,
     #[command(flatten)]
     plan: PlanArgs,
     #[command(flatten)]
@@ -84,25 +100,11 @@ impl RollbackArgs {
         );
 
         // The backup stays open until the end.
-        let view;
-        let (revision, source) = if let Some(RevisionRange { first, .. }) = self.undo.first() {
-            self.check_undo(&client, first - 1)?;
-            (first - 1, KeySource::Revision(first - 1))
-        } else {
-            match self.locate(&client)? {
-                Location::History(revision) => (revision, KeySource::Revision(revision)),
-                Location::Backups(why) => {
-                    view = self
-                        .point
-                        .open(&client)
-                        .map_err(|error| anyhow!("{why}{error:#}"))?;
-                    (view.revision, KeySource::Backup(view.id.clone()))
-                }
-            }
-        };
+        let mut view = None;
+        let source = self.source(&client, &mut view)?;
         let request = PlanRequest {
-            key: ByteString::new(self.key.as_bytes()),
-            is_prefix: self.prefix,
+            key: ByteString::new(self.key()),
+            is_prefix: self.prefix || self.namespace.is_some(),
             source,
             overwrite: self.overwrite || self.deletes(),
             except: self.plan.excluded(),
@@ -112,25 +114,32 @@ impl RollbackArgs {
         };
 
         let plan = request_plan(&client, &request)?;
+        let past = plan
+            .source
+            .as_ref()
+            .context("the member reports no source")?;
+        let revision = past.revision;
         let undone = request
             .undo_until
-            .map(|last| entry(&client, self.key.as_bytes(), last))
+            .map(|last| entry(&client, self.key(), last))
             .transpose()?;
         if let Some(undone) = &undone {
             self.check_later_changes(&request, &plan, &undone.entry.author)?;
         }
         ensure!(
-            plan.differing() + plan.unchanged + plan.leased + plan.excluded > 0,
+            plan.differing() + plan.unchanged + plan.leased + plan.excluded > 0
+                || self.namespace.is_some(),
             "{} does not exist at revision {revision}\n{}If it was deleted, choose an earlier time or revision, which \
              `kvorum keys changes` or `kvorum backup browse` shows.",
-            escaped(self.key.as_bytes()),
+            escaped(self.key()),
             if self.prefix {
                 ""
             } else {
                 "If it is a folder, add --prefix. "
             }
         );
-        self.show_preview(&plan, undone.as_ref(), revision)?;
+        self.show_preview(&plan, past, undone.as_ref())?;
+        self.check_kept_values(&plan)?;
 
         let mut report = RollbackReport {
             revision,
@@ -141,16 +150,18 @@ impl RollbackArgs {
         };
         if total(&plan) == 0 || self.plan.dry_run {
             let advice = match (total(&plan), plan.keep) {
+                (0, 0) if plan.leased > 0 => "Nothing to roll back, except keys with a lease.\n",
                 (0, 0) => {
                     "Nothing to roll back. To select an earlier state, use --at or --revision.\n"
                 }
-                (0, _) => "No key is missing. To replace the current values, add --overwrite.\n",
+                (0, _) => "No key is missing.\n",
                 _ => "",
             };
             return self.plan.json.render(&report, |_| advice.to_owned());
         }
 
-        self.plan.confirm("Roll back these keys?", "rolled back")?;
+        let question = format!("Roll back {}?", plan.select(&[]).describe_keys());
+        self.plan.confirm(&question, "rolled back")?;
         // A relative time would select another revision when the command is repeated.
         let again = match self.point.at {
             None => String::new(),
@@ -162,9 +173,66 @@ impl RollbackArgs {
 
         let flags = self.point.cluster.connection_flags()?;
         self.plan.json.render(&report, |_| {
-            let advice = undo_advice(&flags, self.key.as_bytes(), &change);
+            let advice = undo_advice(&flags, self.key(), &change);
             format!("Rolled back: {}.\n{advice}", counts(&change))
         })
+    }
+
+    /// Returns the key or the prefix. Only a namespace may lack one.
+    fn key(&self) -> &[u8] {
+        self.key
+            .as_ref()
+            .map_or(KUBERNETES_PREFIX, |key| key.as_bytes())
+    }
+
+    const fn has_point(&self) -> bool {
+        self.point.at.is_some() || self.point.revision.is_some()
+    }
+
+    /// Returns where the keys come from. If that is a backup, it is open for as long as `view` is kept.
+    fn source<'a>(
+        &self,
+        client: &'a AdminClient,
+        view: &mut Option<View<'a>>,
+    ) -> Result<KeySource> {
+        if let Some(RevisionRange { first, .. }) = self.undo.first() {
+            self.check_undo(client, first - 1)?;
+            return Ok(KeySource::Revision(first - 1));
+        }
+
+        let namespace = |revision| {
+            let name = self.namespace.clone()?;
+            Some(KeySource::Namespace(NamespaceSource { name, revision }))
+        };
+        if let Some(source) = namespace(None).filter(|_| !self.has_point()) {
+            return Ok(source);
+        }
+
+        let (revision, source) = match self.locate(client)? {
+            Location::History(revision) => (revision, KeySource::Revision(revision)),
+            Location::Backups(why) => {
+                let opened = self.point.open(client);
+                let view = view.insert(opened.map_err(|error| anyhow!("{why}{error:#}"))?);
+                (view.revision, KeySource::Backup(view.id.clone()))
+            }
+        };
+        Ok(namespace(Some(revision)).unwrap_or(source))
+    }
+
+    /// Fails if a key would keep a value that differs, unless the user has asked for that. A dry run only says so.
+    fn check_kept_values(&self, plan: &KeyPlan) -> Result<()> {
+        if plan.keep == 0 || self.missing_only {
+            return Ok(());
+        }
+
+        let problem = format!(
+            "{} another value now\nTo roll the values back too, add --overwrite. To keep them, and only recreate \
+             missing keys, add --missing-only.",
+            format::plural(plan.keep, "key has", "keys have")
+        );
+        ensure!(self.plan.dry_run, "nothing was rolled back: {problem}");
+        eprintln!("note: {problem}");
+        Ok(())
     }
 
     /// Fails if the history no longer has the state before an undo, and names the command that reads it from the backups.
@@ -185,7 +253,7 @@ impl RollbackArgs {
         let reason = "the history no longer has these changes, because it has been compacted";
         require_backups(client, reason)?;
 
-        let prefix = self.key.as_bytes();
+        let prefix = self.key();
         // Deleting keys requires a prefix.
         let mode = if prefix.is_empty() {
             "--overwrite"
@@ -235,18 +303,12 @@ impl RollbackArgs {
     fn show_preview(
         &self,
         plan: &KeyPlan,
+        past: &PastState,
         undone: Option<&ChangeDetail>,
-        revision: i64,
     ) -> Result<()> {
         if self.plan.json.is_set {
             return self.plan.preview(plan);
         }
-
-        let source = plan
-            .source
-            .as_ref()
-            .map(|past| past.describe(format::moment))
-            .unwrap_or_else(|| format!("revision {revision}"));
 
         if let Some(detail) = undone {
             let author = escape_for_terminal(&detail.entry.author.to_string());
@@ -255,7 +317,7 @@ impl RollbackArgs {
                 crate::print(&format!("Not rolled back: {outside}.\n"));
             }
         }
-        crate::print(&format!("From {source}:\n"));
+        crate::print(&format!("From {}:\n", past.describe(format::moment)));
         if self.plan.is_plain_script() && !self.deletes() {
             self.plan.summarize(plan)
         } else {
@@ -265,7 +327,7 @@ impl RollbackArgs {
 
     /// Selects the revision before the latest large deletion, unless the user has chosen a point.
     fn choose_default_point(&mut self, client: &AdminClient) -> Result<()> {
-        if self.point.at.is_some() || self.point.revision.is_some() || !self.undo.is_empty() {
+        if self.has_point() || !self.undo.is_empty() || self.namespace.is_some() {
             return Ok(());
         }
         ensure!(!self.prune, "--prune requires --at or --revision");
@@ -273,7 +335,7 @@ impl RollbackArgs {
         // The latest backup is no default: it has either the deletion, or a state of up to 10 seconds before it.
         if self.point.timeline.is_none() {
             let deletions = client.get(endpoints::ListDeletions)?;
-            let revision = before_deletion(&deletions, self.key.as_bytes(), self.prefix).context(
+            let revision = before_deletion(&deletions, self.key(), self.prefix).context(
                 "no large deletion of these keys is recorded\nSpecify when they existed, with --at or --revision; \
                  `kvorum keys history KEY` shows that.",
             )?;
@@ -343,16 +405,6 @@ fn entry(client: &AdminClient, prefix: &[u8], revision: i64) -> Result<ChangeDet
         ..ChangeQuery::default()
     };
     Ok(client.call(endpoints::GetChange, &query)?)
-}
-
-/// Parses one range, as in the column REVISIONS of `kvorum keys changes`.
-fn parse_revisions(text: &str) -> Result<RevisionRange, &'static str> {
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    let range = first.parse().ok().zip(last.parse().ok());
-    range
-        .filter(|(first, last)| (2..=*last).contains(first))
-        .map(|(first, last)| RevisionRange { first, last })
-        .ok_or("expected revisions, such as 12, 12-15 or 12-15,17")
 }
 
 /// Returns the revision before the newest deletion that affected this key or prefix. `deletions` are newest first.

@@ -79,9 +79,53 @@ pub struct ChangeEntry {
     pub folder: ByteString,
     /// True if the entry may have earlier changes, which the request did not reach.
     pub is_partial: bool,
+    /// Set if the entry has the changes of one Kubernetes object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub object: Option<ObjectChange>,
+}
+
+/// Changes of one Kubernetes object. They are an entry of their own, because the API server is the author of all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct ObjectChange {
+    /// Its kind. If the value is masked or encrypted, it is the name of its resource, or `Secret`.
+    pub kind: String,
+    /// Its name, after the namespace if it has one.
+    pub name: String,
+    /// The managers that `managedFields` names for the changes, earliest first. A deletion has none.
+    pub managers: Vec<String>,
+    /// The revisions of the changes, in ascending order. Those in between belong to other entries.
+    pub revisions: Vec<RevisionRange>,
 }
 
 impl ChangeEntry {
+    /// Returns the revisions that select exactly this entry, in ascending order.
+    #[must_use]
+    pub fn revisions(&self) -> Vec<RevisionRange> {
+        let all = RevisionRange {
+            first: self.first_revision,
+            last: self.last_revision,
+        };
+        let object = self.object.as_ref();
+        object.map_or_else(|| vec![all], |object| object.revisions.clone())
+    }
+
+    /// Names the managers of a Kubernetes object that made the changes, if they are known.
+    #[must_use]
+    pub fn describe_managers(&self) -> Option<String> {
+        let managers = &self.object.as_ref()?.managers;
+        (!managers.is_empty()).then(|| escaped(managers.join(", ").as_bytes()))
+    }
+
+    /// Names the author, with the managers of a Kubernetes object.
+    #[must_use]
+    pub fn describe_author(&self) -> String {
+        match self.describe_managers() {
+            Some(managers) => format!("{} ({managers})", self.author),
+            None => self.author.to_string(),
+        }
+    }
+
     /// Returns the number of keys.
     #[must_use]
     pub const fn key_count(&self) -> u64 {
@@ -98,9 +142,14 @@ impl ChangeEntry {
         counts.into_iter().filter(|(keys, _)| *keys > 0)
     }
 
-    /// Names the keys briefly, without the leading `parent`: `a, b, …`, or `folder/…` for many in one subfolder.
+    /// Names the keys briefly, without the leading `parent`: `a, b, …`, or `folder/…` for many in one subfolder. A
+    /// Kubernetes object has its kind and name instead.
     #[must_use]
     pub fn describe_keys(&self, parent: &[u8], escape: impl Fn(&[u8]) -> String) -> String {
+        if let Some(ObjectChange { kind, name, .. }) = &self.object {
+            return escape(format!("{kind} {name}").as_bytes());
+        }
+
         let name = |key: &ByteString| {
             let key = key.bytes();
             let short = key.strip_prefix(parent).filter(|short| !short.is_empty());
@@ -137,6 +186,39 @@ impl RevisionRange {
         let found = ranges.get(position);
         ranges.is_empty() || found.is_some_and(|range| range.first <= revision)
     }
+
+    /// Parses ranges that are separated by commas, such as `12-15,17`. The result is never empty.
+    ///
+    /// # Errors
+    /// Fails if a range is invalid, or they are not in ascending order.
+    pub fn parse_list(text: &str) -> Result<Vec<Self>, &'static str> {
+        let ranges: Vec<Self> = text.split(',').map(str::parse).collect::<Result<_, _>>()?;
+        if ranges.is_sorted_by(|earlier, later| earlier.last < later.first) {
+            Ok(ranges)
+        } else {
+            Err("list the revisions in ascending order")
+        }
+    }
+
+    /// Formats ranges for [`Self::parse_list`].
+    #[must_use]
+    pub fn format_list(ranges: &[Self]) -> String {
+        Vec::from_iter(ranges.iter().map(ToString::to_string)).join(",")
+    }
+}
+
+impl std::str::FromStr for RevisionRange {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (first, last) = text.split_once('-').unwrap_or((text, text));
+        let range = first.parse().ok().zip(last.parse().ok());
+        // Revision 1 is the empty store.
+        range
+            .filter(|(first, last)| (2..=*last).contains(first))
+            .map(|(first, last)| Self { first, last })
+            .ok_or("expected revisions, such as 12, 12-15 or 12-15,17")
+    }
 }
 
 impl std::fmt::Display for RevisionRange {
@@ -156,6 +238,7 @@ pub fn append_entries(entries: &mut Vec<ChangeEntry>, older: Vec<ChangeEntry>) {
         let is_continued = |newer: &&mut ChangeEntry| {
             let times = newer.first_unix_ms.zip(entry.last_unix_ms);
             newer.is_partial
+                && entry.object.is_none()
                 && newer.author == entry.author
                 && times.is_some_and(|(newer, older)| newer.abs_diff(older) <= ENTRY_GAP_MS)
         };

@@ -103,6 +103,9 @@ pub(super) fn difference_from(first_line: u64, before: &[u8], after: &[u8], arro
 
     let line_feeds = |part: &[u8]| part.iter().filter(|byte| **byte == b'\n').count() as u64;
     let (prefix, suffix) = common_ends(before, after);
+    if is_binary(before) || is_binary(after) {
+        return binary_difference([before, after], prefix, arrow);
+    }
     let (name, value_start) = field_at(before, prefix);
 
     // Both sides show the same part of their value: all of the field, or of a short line that is not a field.
@@ -151,6 +154,19 @@ pub(super) fn difference_from(first_line: u64, before: &[u8], after: &[u8], arro
         );
     }
     text + more
+}
+
+fn is_binary(value: &[u8]) -> bool {
+    let is_control = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    value.iter().any(is_control) || str::from_utf8(value).is_err()
+}
+
+/// Shows two values from shortly before the position `differing`. They have neither lines nor fields.
+fn binary_difference(values: [&[u8]; 2], differing: usize, arrow: &str) -> String {
+    let start = char_start(values[0], differing.saturating_sub(LEAD_BYTES));
+    let cut = if start > 0 { "…" } else { "" };
+    let [old, new] = values.map(|value| excerpt(&value[start..]));
+    format!("{cut}{old} {arrow} {cut}{new}")
 }
 
 /// Returns `part` up to the first comma or line feed from the position `from`, or `None` if it has neither there.
@@ -330,6 +346,7 @@ mod tests {
                 "…e.com/checkout/api/v1 → …e.com/checkout/api/v2",
             ),
             ("a,b", "a\nb", "a,b → a\\nb"),
+            ("\n\x01a", "\x08\n\x01a", "\\n\\x01a → \\x08\\n\\x01a"),
             ("o", "\u{43e}", "o → \u{43e} (U+006F, U+043E)"),
         ] {
             assert_eq!(difference(before.as_bytes(), after.as_bytes(), "→"), shown);

@@ -2,6 +2,7 @@
 
 pub mod changes;
 pub mod display;
+pub mod kubernetes;
 pub(crate) mod mask;
 pub mod plan;
 

@@ -24,6 +24,21 @@ pub enum KeySource {
     Copy(ByteString),
     /// This other key or prefix. Each of its keys is deleted in the transaction that writes the new one.
     Rename(ByteString),
+    /// A Kubernetes namespace and its objects, as they were before it was marked for deletion. Only missing keys are
+    /// written. The request's prefix is that of the API server, such as `/registry/`.
+    Namespace(NamespaceSource),
+}
+
+/// Kubernetes namespace to bring back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct NamespaceSource {
+    /// Its name.
+    pub name: String,
+    /// The latest revision to take it from. By default, that is the one before its last deletion.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<i64>,
 }
 
 /// Request to compare keys with a source.
@@ -189,6 +204,9 @@ pub struct KeyPlan {
     pub unmatched_exclusions: Vec<ByteString>,
     /// Name of the cluster whose keys were compared.
     pub cluster_name: String,
+    /// Sentences about what the plan does not bring back.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 /// An earlier state of the store.
@@ -262,11 +280,39 @@ pub struct LastChange {
 pub struct PlanSelection {
     /// Number of keys to write.
     pub keys: u64,
+    /// Number of those that are created.
+    pub create: u64,
+    /// Number of those that are overwritten.
+    pub overwrite: u64,
+    /// Number of those that are deleted.
+    pub delete: u64,
     /// True if they fit into one transaction.
     pub is_atomic: bool,
 }
 
 impl PlanSelection {
+    /// Returns each number of keys that is not zero, with its action and a text such as `3 to delete`.
+    pub fn counts(self) -> impl Iterator<Item = (PlanAction, String)> {
+        let all = [
+            (PlanAction::Delete, self.delete, "delete"),
+            (PlanAction::Overwrite, self.overwrite, "overwrite"),
+            (PlanAction::Create, self.create, "create"),
+        ];
+        all.into_iter()
+            .filter(|(_, keys, _)| *keys > 0)
+            .map(|(action, keys, verb)| (action, format!("{} to {verb}", format::count(keys))))
+    }
+
+    /// Completes a request to confirm, as in `4 keys, deleting 1`.
+    #[must_use]
+    pub fn describe_keys(self) -> String {
+        let keys = format::plural(self.keys, "key", "keys");
+        match self.delete {
+            0 => keys,
+            deleted => format!("{keys}, deleting {}", format::count(deleted)),
+        }
+    }
+
     /// Says what happens if a key changes after the preview.
     #[must_use]
     pub const fn describe(self) -> &'static str {
@@ -306,8 +352,16 @@ impl KeyPlan {
             writes.partition(|key| excluded.contains(&key.diff.key));
 
         let size = self.unlisted + selected.iter().map(|key| key.size).sum();
+        let left_out = |action| left_out.iter().filter(|key| key.action == action).count() as u64;
+        let create = self.create - left_out(PlanAction::Create);
+        let overwrite = self.overwrite - left_out(PlanAction::Overwrite);
+        let delete = self.delete - left_out(PlanAction::Delete);
+
         PlanSelection {
-            keys: self.create + self.overwrite + self.delete - left_out.len() as u64,
+            keys: create + overwrite + delete,
+            create,
+            overwrite,
+            delete,
             is_atomic: size.fits(self.limit),
         }
     }

@@ -107,7 +107,10 @@ pub(super) struct Capacity {
 
 impl Capacity {
     pub(super) fn new(reader: &Reader, source: &Source<'_>) -> Self {
-        let needs_history = matches!(source, Source::History(_) | Source::Entry(_));
+        let needs_history = matches!(
+            source,
+            Source::History(_) | Source::Entry(_) | Source::Namespace(_)
+        );
         let room = reader.store.member.write_room(needs_history);
         Self {
             free_bytes: room.quota_bytes(),

@@ -12,6 +12,7 @@ mod checks;
 mod compare;
 mod file;
 mod lost_folders;
+mod namespace;
 mod preview;
 mod source;
 mod staged;
@@ -36,7 +37,7 @@ use crate::text::quote;
 use crate::values::masking::key_mask;
 use compare::{Comparison, Options};
 use file::KeyFile;
-use source::{BackupKeys, Reader, Scope, Source, StoredKeys};
+use source::{BackupKeys, NamespaceKeys, Reader, Scope, Source, StoredKeys};
 use write::Writer;
 
 pub use upload::Upload;
@@ -95,7 +96,7 @@ pub async fn apply(
     };
 
     let kind = match request.plan.source {
-        KeySource::Revision(_) => BulkChangeKind::Restore,
+        KeySource::Revision(_) | KeySource::Namespace(_) => BulkChangeKind::Restore,
         KeySource::Backup(_) => BulkChangeKind::RestoreBackup,
         KeySource::Copy(_) => BulkChangeKind::Copy,
         KeySource::Rename(_) => BulkChangeKind::Rename,
@@ -272,6 +273,14 @@ async fn open(
             let view = store.backups().get(view, Some(&requester.actor.name))?;
             Source::Backup(BackupKeys::new(view, scope.clone())?)
         }
+        (KeySource::Namespace(_), None) if request.overwrite || request.prune => {
+            let message = "bringing back a namespace neither overwrites nor deletes keys";
+            return Err(AdminError::unprocessable(message));
+        }
+        (KeySource::Namespace(namespace), None) => {
+            let missing = namespace::find_missing(&reader, &scope, namespace, revision).await?;
+            Source::Namespace(missing)
+        }
         (KeySource::Copy(from) | KeySource::Rename(from), None) => {
             let from = readable_scope("source", from)?;
             check_copy(&from, &scope, request.prune)?;
@@ -322,6 +331,9 @@ async fn past_state(
             let read = keys.view.read(|view| Ok((view.time(), view.timeline())));
             let (time, timeline) = read.await?;
             (keys.revision, time, Some(timeline.to_string()))
+        }
+        (Source::Namespace(NamespaceKeys { past, revision, .. }), _) => {
+            (*revision, past.store.revision_time(*revision).await?, None)
         }
         (_, KeySource::Revision(past)) => (
             *past,

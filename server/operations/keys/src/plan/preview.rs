@@ -1,5 +1,7 @@
 //! Describes a comparison, without changing anything.
 
+use kvorum_admin_api::display::escaped;
+use kvorum_admin_api::kubernetes::ObjectKey;
 use kvorum_admin_api::plan::{KeyPlan, LastChange, Obstacle, PlanAction, PlannedKey};
 use kvorum_admin_api::{ByteString, KUBERNETES_PREFIX};
 use kvorum_member::{AdminError, Error};
@@ -7,9 +9,10 @@ use kvorum_member::{AdminError, Error};
 use super::checks::Capacity;
 use super::compare::{Compared, Comparison, Difference};
 use crate::inspect::stamps;
-use crate::store::PREVIEW_BYTES;
-use crate::text::NAMED_KEY_BYTES;
+use crate::store::{KeyChange, PREVIEW_BYTES};
+use crate::text::{NAMED_KEY_BYTES, SHOWN_KEY_BYTES, truncate_utf8};
 use crate::values::difference::key_diff;
+use crate::values::structured::object::Object;
 use crate::values::views::render;
 
 /// Maximum number of listed keys for each action, and of those with an obstacle.
@@ -37,6 +40,7 @@ pub(super) async fn describe(
     let mut plan = KeyPlan {
         expected_revision: comparison.revision,
         limit: comparison.reader.store.txn_limit(),
+        notes: comparison.source.notes(),
         ..KeyPlan::default()
     };
     let (mut obstacles, mut has_permitted) = (0, false);
@@ -73,6 +77,11 @@ pub(super) async fn describe(
         let mut obstacle = None;
         if difference.action != PlanAction::Keep {
             capacity.check(&difference.step, &comparison.reader, &comparison.source)?;
+            if plan.notes.len() < OMITTED_KEYS_MAX
+                && !comparison.mask.is_masked(&difference.step.change.key)
+            {
+                plan.notes.extend(doomed_namespace(&difference.step.change));
+            }
             if difference.is_permitted(&comparison.reader) {
                 has_permitted = true;
             } else {
@@ -121,6 +130,20 @@ pub(super) async fn describe(
         (is_left_out, !is_later(changed))
     });
     Ok(plan)
+}
+
+/// Warns if a change writes a Kubernetes namespace that is marked for deletion.
+fn doomed_namespace(change: &KeyChange) -> Option<String> {
+    let name = ObjectKey::namespace_at(&change.key)?;
+    let name = escaped(truncate_utf8(name.as_bytes(), SHOWN_KEY_BYTES));
+    let is_doomed = Object::read(change.value.as_ref()?)?.is_terminating();
+
+    is_doomed.then(|| {
+        format!(
+            "The namespace {name} was already marked for deletion, so Kubernetes would delete it again. Use `kvorum keys \
+             rollback --namespace {name}` instead."
+        )
+    })
 }
 
 fn name_omitted(named: &mut Vec<ByteString>, key: &[u8]) {

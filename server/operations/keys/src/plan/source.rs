@@ -254,6 +254,17 @@ impl BackupKeys {
     }
 }
 
+/// The keys that bring back a Kubernetes namespace.
+pub(super) struct NamespaceKeys {
+    /// Reads the keys at `revision`.
+    pub(super) past: Reader,
+    pub(super) revision: i64,
+    /// In the order in which they are written.
+    pub(super) keys: std::vec::IntoIter<Vec<u8>>,
+    /// What does not return.
+    pub(super) notes: Vec<String>,
+}
+
 pub(super) enum Source<'a> {
     /// The same keys at an earlier revision.
     History(StoredKeys),
@@ -261,6 +272,7 @@ pub(super) enum Source<'a> {
     Entry(std::vec::IntoIter<(Vec<u8>, KeySpan)>),
     Backup(BackupKeys),
     File(Box<KeyFile<'a>>),
+    Namespace(NamespaceKeys),
     /// Other keys, at the revision of the comparison.
     Copy {
         from: StoredKeys,
@@ -274,6 +286,14 @@ impl Source<'_> {
         match self {
             Self::Copy { from, .. } => Some(&from.scope),
             _ => None,
+        }
+    }
+
+    /// Returns what a preview has to say beyond the keys.
+    pub(super) fn notes(&self) -> Vec<String> {
+        match self {
+            Self::Namespace(namespace) => namespace.notes.clone(),
+            _ => Vec::new(),
         }
     }
 
@@ -319,6 +339,14 @@ impl Source<'_> {
                 version: None,
                 origin: None,
             }),
+            Self::Namespace(namespace) => {
+                let Some(key) = namespace.keys.next() else {
+                    return Ok(None);
+                };
+
+                let kv = namespace.past.get(cursor, &key, namespace.revision).await?;
+                Some(Wanted::stored(key, &kv.ok_or(Error::Compacted)?))
+            }
             Self::Copy { from, .. } => {
                 let Some(key) = from.next(reader).await? else {
                     return Ok(None);
@@ -345,7 +373,9 @@ impl Source<'_> {
             Self::History(keys) => Ok(reader.mod_revision(key, keys.revision)?.is_some()),
             Self::Backup(keys) => keys.contains(key).await,
             Self::File(file) => Ok(file.contains(key)),
-            Self::Entry(_) | Self::Copy { .. } => unreachable!("these sources do not prune"),
+            Self::Entry(_) | Self::Namespace(_) | Self::Copy { .. } => {
+                unreachable!("these sources do not prune")
+            }
         }
     }
 }

@@ -34,7 +34,7 @@ pub(crate) fn key_diff(
 ) -> KeyDiff {
     let preview = |value: &[u8]| {
         let shown = if is_masked { &[] } else { value };
-        let is_object = structured::is_kubernetes_object(shown) && shown.len() <= OBJECT_BYTES_MAX;
+        let is_object = shown.len() <= OBJECT_BYTES_MAX && structured::is_kubernetes_object(shown);
         let is_detailed = value_bytes > PREVIEW_BYTES;
         ValuePreview {
             start: ByteString::new(truncate_utf8(shown, value_bytes)),

@@ -4,5 +4,5 @@
 
 pub mod difference;
 pub mod masking;
-mod structured;
+pub(crate) mod structured;
 pub mod views;

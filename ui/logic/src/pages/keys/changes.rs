@@ -122,6 +122,7 @@ mod tests {
                 .collect(),
             folder: ByteString::new(common_folder(first, last)),
             is_partial: false,
+            object: None,
         }
     }
 

@@ -60,13 +60,19 @@ impl Inspector {
         let mut entry = Entry::new(examiner.origin(last)?);
         let floor = first.map_or(oldest, |first| first - 1);
         let walk = Walk::new(self, prefix, last.min(current), floor)?;
-        let (changes, is_complete) = collect(&mut entry, walk, selected, &mut examiner)?;
+        let (mut changes, is_complete) = collect(&mut entry, walk, selected, &mut examiner)?;
+
+        changes.retain(|change| entry.spans(&change.origin));
+        let is_one_object = is_complete
+            && (changes.iter())
+                .all(|change| change.object.is_some() && change.key == changes[0].key);
 
         let mut revisions = BTreeSet::new();
         for change in changes {
-            if entry.spans(&change.origin) {
-                revisions.insert(change.origin.revision);
-                entry.add(change.key, change.span, change.origin.unix_ms);
+            revisions.insert(change.origin.revision);
+            entry.add(change.key, change.span, change.origin.unix_ms);
+            if let Some(write) = change.object.filter(|_| is_one_object) {
+                entry.add_object(&write, change.origin.revision);
             }
         }
         if !revisions.contains(&last)

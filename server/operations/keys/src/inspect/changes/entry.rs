@@ -1,10 +1,11 @@
-//! Combines one user's changes in quick succession.
+//! Combines one user's changes in quick succession. Those of each Kubernetes object are an entry of their own.
 
 use foldhash::HashMap;
-use kvorum_admin_api::changes::{ChangeEntry, ENTRY_GAP_MS, common_folder};
+use kvorum_admin_api::changes::{ChangeEntry, ENTRY_GAP_MS, ObjectChange, common_folder};
 use kvorum_admin_api::{ByteString, ChangeAuthor};
 use kvorum_core::mvcc::stamp::ChangeStamp;
 
+use super::object::{self, ObjectWrite};
 use crate::inspect::stamps;
 use crate::text::{SHOWN_KEY_BYTES, shortened, truncate_utf8};
 
@@ -46,6 +47,36 @@ pub(super) struct Entry {
     first_revision: i64,
     first_unix_ms: Option<u64>,
     keys: HashMap<Vec<u8>, KeySpan>,
+    object: Option<ObjectChange>,
+    /// True once an object's entry has an earlier change of this author. The revisions of this entry must not include it.
+    is_closed: bool,
+}
+
+/// Returns the position of the entry that an earlier change continues. `object_key` is set if it changes an object.
+pub(super) fn find_continued(
+    entries: &mut [Entry],
+    origin: &Origin,
+    object_key: Option<&[u8]>,
+) -> Option<usize> {
+    let latest = |entries: &[Entry], key: Option<&[u8]>| {
+        entries.iter().rposition(|entry| {
+            entry.last.author == origin.author
+                && entry.object.is_some() == key.is_some()
+                && key.is_none_or(|key| entry.keys.contains_key(key))
+        })
+    };
+
+    if object_key.is_some()
+        && let Some(ordinary) = latest(entries, None)
+    {
+        entries[ordinary].is_closed = true;
+    }
+    latest(entries, object_key).filter(|position| {
+        let entry = &entries[*position];
+        !entry.is_closed
+            && entry.reaches(origin)
+            && entry.object.as_ref().is_none_or(object::has_space)
+    })
 }
 
 impl Entry {
@@ -55,6 +86,8 @@ impl Entry {
             first_unix_ms: last.unix_ms,
             last,
             keys: HashMap::default(),
+            object: None,
+            is_closed: false,
         }
     }
 
@@ -65,10 +98,17 @@ impl Entry {
             || times.is_some_and(|(first, earlier)| first.abs_diff(earlier) <= ENTRY_GAP_MS)
     }
 
-    /// Returns `true` if a change is by the entry's author, and within its revisions.
+    /// Returns `true` if a change is by the entry's author, and within its revisions. Never for an object's entry, which
+    /// lists its revisions.
     pub(super) fn spans(&self, origin: &Origin) -> bool {
         (self.first_revision..=self.last.revision).contains(&origin.revision)
             && origin.author == self.last.author
+            && self.object.is_none()
+    }
+
+    /// Makes this the entry of an object, and notes the earliest change so far.
+    pub(super) fn add_object(&mut self, write: &ObjectWrite, revision: i64) {
+        object::add_earlier(self.object.get_or_insert_default(), write, revision);
     }
 
     /// Adds a change that is not newer than the entry's last one.
@@ -128,7 +168,9 @@ impl Entry {
             deleted: count(|key| !key.exists),
             keys: named.iter().copied().map(name).collect(),
             folder: ByteString::new(folder),
-            is_partial,
+            // The earlier changes of an object are another entry.
+            is_partial: is_partial && self.object.is_none() && !self.is_closed,
+            object: self.object.clone(),
         }
     }
 }

@@ -9,6 +9,7 @@ use kvorum_core::{Error, Revision};
 use kvorum_member::request_memory;
 
 use super::entry::{KeySpan, Origin};
+use super::object::ObjectWrite;
 use super::walk::Change;
 use crate::inspect::Inspector;
 use crate::inspect::record_cursor::RecordCursor;
@@ -64,6 +65,8 @@ pub(super) struct Examined {
     pub(super) span: KeySpan,
     pub(super) origin: Origin,
     pub(super) kind: Kind,
+    /// Set if its transaction has changed only one Kubernetes object.
+    pub(super) object: Option<Box<ObjectWrite>>,
 }
 
 pub(super) struct Examiner<'a> {
@@ -112,6 +115,7 @@ impl<'a> Examiner<'a> {
     }
 
     pub(super) fn examine(&mut self, change: Change) -> Result<Examined, Error> {
+        let object = self.read_object(&change)?.map(Box::new);
         let Change {
             revision,
             key,
@@ -139,6 +143,7 @@ impl<'a> Examiner<'a> {
                 span,
                 origin: self.origin(revision)?,
                 kind: Kind::Notable,
+                object,
             });
         };
 
@@ -156,6 +161,7 @@ impl<'a> Examiner<'a> {
         {
             Kind::Rewrite
         } else if previous.author == origin.author
+            && object.as_ref().is_none_or(|object| !object.is_notable)
             && pause_ms.is_some_and(|pause_ms| pause_ms <= ROUTINE_PAUSE_MS)
         {
             Kind::Routine
@@ -167,7 +173,34 @@ impl<'a> Examiner<'a> {
             span,
             origin,
             kind,
+            object,
         })
+    }
+
+    /// Describes the change of a Kubernetes object. The API server writes one at a time, unlike a rollback or an import.
+    fn read_object(&mut self, change: &Change) -> Result<Option<ObjectWrite>, Error> {
+        let second = Revision {
+            main: change.revision,
+            sub: 1,
+        };
+        if !ObjectWrite::is_possible(&change.key) || self.read(second)?.is_some() {
+            return Ok(None);
+        }
+
+        let store = self.inspector.store();
+        let mut read = |version: Option<Revision>| {
+            let record = version.map(|version| self.read(version)).transpose()?;
+            let pair = record.flatten().map(|record| store.decode_pair(record.kv));
+            pair.transpose()
+        };
+        let pairs = [read(change.versions.before)?, read(change.versions.after)?];
+
+        let values = pairs
+            .each_ref()
+            .map(|kv| kv.as_ref().map(|kv| &kv.value[..]));
+        let is_masked = self.mask.is_masked(&change.key);
+        let unix_ms = self.origin(change.revision)?.unix_ms;
+        Ok(ObjectWrite::read(&change.key, values, is_masked, unix_ms))
     }
 
     /// Returns the records of two versions, unless one has just been compacted. `known` may be that of the later one.

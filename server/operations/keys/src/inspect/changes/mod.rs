@@ -2,12 +2,13 @@
 //! The callers check permissions, and all methods may read the disk.
 //!
 //! `walk` finds the changes, `examine` reads what each did, `busy` sets aside the keys that are written constantly, and
-//! `entry` groups the rest. `detail` returns the keys of one entry.
+//! `entry` groups the rest, with `object` for those of Kubernetes. `detail` returns the keys of one entry.
 
 mod busy;
 mod detail;
 mod entry;
 mod examine;
+mod object;
 mod walk;
 
 use std::cmp::Reverse;
@@ -20,7 +21,7 @@ use kvorum_core::Error;
 use super::Inspector;
 use crate::text::named_count;
 use busy::{BusyChanges, BusyKey};
-use entry::{Entry, Origin};
+use entry::{Entry, Origin, find_continued};
 use examine::{ENTRY_BUDGET, Examined, Examiner, Kind, PAGE_BUDGET};
 use walk::{Change, Step, Walk};
 
@@ -104,10 +105,8 @@ impl Page {
     /// Adds a change to its author's entry, or starts one. Ends the page and returns `false` if that would be too many.
     fn add(&mut self, change: Examined, limit: usize) -> bool {
         let (entries, origin) = (&mut self.entries, &change.origin);
-        let latest = entries
-            .iter()
-            .rposition(|entry| entry.last.author == origin.author);
-        let position = match latest.filter(|latest| entries[*latest].reaches(origin)) {
+        let object_key = change.object.as_ref().map(|_| &change.key[..]);
+        let position = match find_continued(entries, origin, object_key) {
             Some(position) => position,
             None if entries.len() == limit => {
                 self.unread = Some(change.origin);
@@ -120,6 +119,9 @@ impl Page {
         };
 
         entries[position].add(change.key.clone(), change.span, origin.unix_ms);
+        if let Some(write) = &change.object {
+            entries[position].add_object(write, origin.revision);
+        }
         self.changes.push(change);
         true
     }

@@ -14,6 +14,13 @@ pub(super) fn document(value: &[u8], budget: &mut Budget) -> Option<Node> {
     raw.get().starts_with(['{', '[']).then(|| node(raw, budget))
 }
 
+/// Returns the member of an object that has this name.
+pub(super) fn member<'a>(object: &'a RawValue, name: &str) -> Option<&'a RawValue> {
+    let Members(members) = serde_json::from_str(object.get()).ok()?;
+    let found = members.into_iter().find(|(found, _)| found == name);
+    found.map(|(_, value)| value)
+}
+
 fn node(raw: &RawValue, budget: &mut Budget) -> Node {
     let text = raw.get();
     let parsed = budget.nested(|budget| match text.as_bytes().first() {

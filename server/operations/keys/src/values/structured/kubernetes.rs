@@ -12,12 +12,14 @@ use super::{Budget, Node, json};
 
 /// Prefix of every stored object.
 pub(super) const MAGIC: &[u8] = b"k8s\0";
+/// Prefix of an object that the API server has encrypted.
+pub(super) const ENCRYPTED: &[u8] = b"k8s:enc:";
 /// Number of bytes shown for an unknown field.
 const BYTES_SHOWN: usize = 64;
 
 /// Value in protobuf wire format.
 #[derive(Clone, Copy, Debug)]
-enum Wire<'a> {
+pub(super) enum Wire<'a> {
     Number(u64),
     Bytes(&'a [u8]),
 }
@@ -52,14 +54,14 @@ pub(super) fn title(head: &[u8]) -> Option<String> {
 }
 
 /// Returns the API version and the kind in an envelope.
-fn type_meta(envelope: &[u8]) -> (String, String) {
+pub(super) fn type_meta(envelope: &[u8]) -> (String, String) {
     let type_meta = leading_field(envelope, 1);
     let text = |number| String::from_utf8_lossy(leading_field(type_meta, number)).into_owned();
     (text(1), text(2))
 }
 
 /// Returns as much of a length-delimited field as a truncated message contains.
-fn leading_field(mut bytes: &[u8], number: u32) -> &[u8] {
+pub(super) fn leading_field(mut bytes: &[u8], number: u32) -> &[u8] {
     loop {
         let mut content = bytes;
         if decode_key(&mut content).is_ok_and(|key| key == (number, WireType::LengthDelimited)) {
@@ -116,7 +118,7 @@ fn split<'a>(mut bytes: &'a [u8], budget: &mut Budget) -> (Values<'a>, Option<us
     (fields, None)
 }
 
-fn next_field(mut bytes: &[u8]) -> Option<(u32, Wire<'_>, &[u8])> {
+pub(super) fn next_field(mut bytes: &[u8]) -> Option<(u32, Wire<'_>, &[u8])> {
     let (number, wire_type) = decode_key(&mut bytes).ok()?;
     let (value, rest) = match wire_type {
         WireType::Varint => (Wire::Number(decode_varint(&mut bytes).ok()?), bytes),

@@ -5,6 +5,7 @@
 
 mod json;
 mod kubernetes;
+pub(crate) mod object;
 mod schema;
 mod summary;
 mod yaml;

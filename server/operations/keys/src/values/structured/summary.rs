@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{Budget, Node, kubernetes};
+use super::object::Object;
+use super::{Budget, Node, json, kubernetes};
 use crate::store::HEAD_BYTES;
 
 /// Size of the largest objects that are compared, in bytes.
@@ -16,14 +17,14 @@ const FIELDS_MAX: usize = 4;
 /// Maximum length of a value that is shown next to its field, in bytes.
 const VALUE_BYTES_MAX: usize = 40;
 
-/// Returns `true` for a value that kube-apiserver has encoded as protobuf.
+/// Returns `true` for a value that kube-apiserver has encoded as protobuf or, for a custom resource, as JSON.
 pub(crate) fn is_kubernetes_object(value: &[u8]) -> bool {
-    value.starts_with(kubernetes::MAGIC)
+    value.starts_with(kubernetes::MAGIC) || Object::read(value).is_some()
 }
 
 /// Returns the kind and name of a Kubernetes object, given at least its first [`HEAD_BYTES`].
 pub(crate) fn describe(head: &[u8]) -> Option<String> {
-    if let Some(encrypted) = head.strip_prefix(b"k8s:enc:") {
+    if let Some(encrypted) = head.strip_prefix(kubernetes::ENCRYPTED) {
         let full_name = encrypted.split(|byte| *byte == b':').next()?;
         let provider = full_name.get(..VALUE_BYTES_MAX).unwrap_or(full_name);
         return Some(format!(
@@ -39,13 +40,18 @@ pub(crate) fn describe(head: &[u8]) -> Option<String> {
 /// Like [`describe`], but names the fields that differ from `before`, if there is such a version. Takes full values.
 pub(crate) fn describe_change(before: Option<&[u8]>, after: &[u8]) -> Option<String> {
     let decode = |value: &[u8]| {
-        let object = value.strip_prefix(kubernetes::MAGIC)?;
+        if value.len() > COMPARED_BYTES_MAX || !is_kubernetes_object(value) {
+            return None;
+        }
+
         let mut budget = Budget {
             nodes: COMPARED_NODES_MAX,
             ..Budget::new()
         };
-        let is_small = object.len() <= COMPARED_BYTES_MAX;
-        let node = is_small.then(|| kubernetes::object(object, &mut budget));
+        let node = match value.strip_prefix(kubernetes::MAGIC) {
+            Some(object) => Some(kubernetes::object(object, &mut budget)),
+            None => json::document(value, &mut budget),
+        };
         node.filter(|_| budget.nodes > 0)
     };
 

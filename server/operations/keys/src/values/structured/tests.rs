@@ -1,5 +1,6 @@
 //! Rendering of valid, corrupt and hostile values.
 
+use super::object::Object;
 use super::{TEXT_BYTES_MAX, describe, describe_change, to_yaml};
 
 /// Encodes a length-delimited field.
@@ -29,6 +30,38 @@ fn stored(api_version: &str, kind: &str, object: Vec<u8>) -> Vec<u8> {
         field(4, ""),
     ]
     .concat()
+}
+
+#[test]
+fn reads_single_fields_of_protobuf() {
+    let time = |number| field(number, int(1, 1_700_000_000));
+    let metadata = [
+        field(5, "uid"),
+        time(9),
+        field(13, field(4, "owner")),
+        field(17, [field(1, "helm"), time(4)].concat()),
+    ];
+    let spec = [
+        field(1, int(5, 30_080)),
+        field(3, "10.0.0.1"),
+        field(18, "10.0.0.1"),
+        field(18, "fd00::1"),
+    ];
+    let content = [field(1, metadata.concat()), field(2, spec.concat())];
+    let value = stored("v1", "Service", content.concat());
+
+    let service = Object::read(&value).expect("an object");
+    assert!(service.is_terminating());
+    assert_eq!(
+        (service.uid(), service.owners()),
+        ("uid".into(), vec!["owner".into()])
+    );
+    assert_eq!(service.managers()[0].name, "helm");
+    assert_eq!(service.cluster_ips(), ["10.0.0.1", "fd00::1"]);
+    assert_eq!(service.node_ports(), [30_080]);
+
+    assert!(!Object::read(&pod()).expect("an object").is_terminating());
+    assert!(Object::read(br#"{"kind":"Pod","metadata":{"name":"manifest"}}"#).is_none());
 }
 
 /// Pod with most kinds of fields.
