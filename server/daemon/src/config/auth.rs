@@ -10,10 +10,16 @@ use super::parser::ConfigParser;
 
 /// Parses the settings, and reads the key files of `auth-token`.
 pub(crate) fn read(parser: &mut ConfigParser, uses_cluster_ca: bool) -> Option<AuthOptions> {
-    let token = parser.read(catalog::AUTH_TOKEN, |text| {
-        TokenProvider::from_setting(text).map_err(InvalidValue::new)
-    });
-    if uses_cluster_ca && matches!(token, Some(TokenProvider::Jwt(..))) {
+    let given = parser.merged().get(catalog::AUTH_TOKEN);
+    let is_jwt = given.is_some_and(|given| given.value.split(',').next() == Some("jwt"));
+    let token = if is_jwt && !parser.reads_files {
+        None
+    } else {
+        parser.read(catalog::AUTH_TOKEN, |text| {
+            TokenProvider::from_setting(text).map_err(InvalidValue::new)
+        })
+    };
+    if uses_cluster_ca && is_jwt {
         parser.add_error(
             catalog::AUTH_TOKEN,
             "jwt is not supported with the cluster CA, because the lockout of a stolen host cannot replace its signing key; \

@@ -24,6 +24,9 @@ use super::sources::{
 };
 use crate::host::file_owner::group_id;
 
+/// Stands in for the content of a file that is not read. It is valid as a URL, a token and a password.
+const UNREAD_SECRET: &str = "https://example.invalid/unread";
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct ApplicationTable {
@@ -208,9 +211,11 @@ fn check_group(
 
 /// Returns the valid channels, with the credentials from their files. A file that cannot be read disables its channel.
 pub(super) fn channels(parser: &mut ConfigParser) -> DeclaredChannels {
-    let read = |path: Option<PathBuf>| {
-        path.map(|path| read_secret(&path).map(|text| Secret(text.to_string())))
-            .transpose()
+    let reads_files = parser.reads_files;
+    let read = |path: Option<PathBuf>| match path {
+        None => Ok(None),
+        Some(path) if reads_files => read_secret(&path).map(|text| Some(Secret(text.to_string()))),
+        Some(_) => Ok(Some(Secret(UNREAD_SECRET.to_owned()))),
     };
 
     let mut channels = Channels::default();
@@ -279,7 +284,8 @@ fn for_each_table<T: DeserializeOwned>(
         ))
     };
 
-    let file = DeTable::parse(&text).expect("the file was parsed when it was read");
+    // Syntax errors were reported when the file was read.
+    let (file, _) = DeTable::parse_recoverable(&text);
     let Some(tables) = file
         .get_ref()
         .get(key)
@@ -300,9 +306,9 @@ fn for_each_table<T: DeserializeOwned>(
         let name = name.get_ref();
         let added = parse_table(fields).and_then(|table| {
             add(name.to_string(), source_at(start).to_string(), table)
-                .map_err(|reason| (None, reason))
+                .map_err(|reason| vec![(None, reason)])
         });
-        if let Err((offset, reason)) = added {
+        for (offset, reason) in added.err().into_iter().flatten() {
             let source = source_at(offset.unwrap_or(start));
             parser.problems.push(ConfigError::new(format!(
                 "{key}.{name} ({source}): {reason}"
@@ -311,10 +317,31 @@ fn for_each_table<T: DeserializeOwned>(
     }
 }
 
-/// Parses the fields of a table. An error about one field has that field's offset in the file.
-fn parse_table<T: DeserializeOwned>(
-    fields: &DeTable<'_>,
-) -> Result<T, (Option<usize>, InvalidValue)> {
+/// An error about one field has that field's offset in the file.
+type FieldError = (Option<usize>, InvalidValue);
+
+/// Parses the fields of a table, and returns an error for each invalid one.
+fn parse_table<T: DeserializeOwned>(fields: &DeTable<'_>) -> Result<T, Vec<FieldError>> {
+    let mut fields = fields.clone();
+    let mut errors = Vec::new();
+    loop {
+        match parse_fields(&fields) {
+            Ok(table) if errors.is_empty() => return Ok(table),
+            Err((Some(offset), reason)) => {
+                fields = fields
+                    .into_iter()
+                    .filter(|(name, _)| name.span().start != offset)
+                    .collect();
+                errors.push((Some(offset), reason));
+            }
+            Err(missing) if errors.is_empty() => return Err(vec![missing]),
+            // A field that is missing now may be one of the invalid ones.
+            _ => return Err(errors),
+        }
+    }
+}
+
+fn parse_fields<T: DeserializeOwned>(fields: &DeTable<'_>) -> Result<T, FieldError> {
     // TOML puts all that follows a table into it.
     if let Some(name) = fields
         .keys()

@@ -12,6 +12,13 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 
 const NOT_UTF8: &str = "systemd reads only UTF-8; save the file in that encoding";
 const OPEN_QUOTE: &str = "a quote is not closed, so the value would include the rest of the file";
+const COMMENT_IN_VALUE: &str = "includes the # and all after it; move a comment to a line of its own, or quote the whole value";
+
+struct Value {
+    text: String,
+    /// True if it has a `#` at which a shell would start a comment.
+    has_comment: bool,
+}
 
 /// What systemd makes of a file.
 #[derive(Debug, Default)]
@@ -20,6 +27,8 @@ pub(super) struct EnvironmentFile {
     pub(super) variables: BTreeMap<String, String>,
     /// The lines that do not set what their author meant. No text quotes its line, which may have a secret.
     pub(super) problems: Vec<String>,
+    /// The lines that are valid, but may not be meant so.
+    pub(super) warnings: Vec<String>,
 }
 
 /// Parses a file. It is not decoded like the other files of settings: what systemd skips must not work for the commands alone.
@@ -36,7 +45,15 @@ pub(super) fn parse(bytes: &[u8]) -> EnvironmentFile {
     while !chars.as_str().is_empty() {
         let start = chars.as_str();
         match read_statement(&mut chars) {
-            Ok(assignment) => file.variables.extend(assignment),
+            Ok(None) => {}
+            Ok(Some((name, value))) => {
+                if value.has_comment {
+                    file.warnings.push(format!(
+                        "line {line}: the value of {name} {COMMENT_IN_VALUE}"
+                    ));
+                }
+                file.variables.insert(name, value.text);
+            }
             Err(problem) => file.problems.push(format!("line {line}: {problem}")),
         }
 
@@ -47,7 +64,7 @@ pub(super) fn parse(bytes: &[u8]) -> EnvironmentFile {
 }
 
 /// Reads an assignment, or `None` for a comment or a blank line.
-fn read_statement(chars: &mut Chars<'_>) -> Result<Option<(String, String)>, &'static str> {
+fn read_statement(chars: &mut Chars<'_>) -> Result<Option<(String, Value)>, &'static str> {
     while next_if(chars, |next| BLANKS.contains(&next)).is_some() {}
     let is_comment = chars.as_str().starts_with(COMMENT_MARKS);
 
@@ -74,7 +91,7 @@ fn read_statement(chars: &mut Chars<'_>) -> Result<Option<(String, String)>, &'s
         _ if name.starts_with("export ") => {
             Err("systemd ignores a line with `export`; write only NAME=VALUE")
         }
-        Some(value) if value.contains(char::REPLACEMENT_CHARACTER) => Err(NOT_UTF8),
+        Some(value) if value.text.contains(char::REPLACEMENT_CHARACTER) => Err(NOT_UTF8),
         Some(value) if is_valid_name(name) => Ok(Some((name.to_owned(), value))),
         _ => Err(
             "systemd ignores this line; write NAME=VALUE, with only letters, digits and underscores in the name",
@@ -96,11 +113,13 @@ fn is_valid_name(name: &str) -> bool {
 }
 
 /// Reads a value, and the end of its line. Quotes count only before the first unquoted character.
-fn read_value(chars: &mut Chars<'_>) -> Result<String, &'static str> {
+fn read_value(chars: &mut Chars<'_>) -> Result<Value, &'static str> {
     let mut value = String::new();
+    let mut follows_blank = false;
     while let Some(next) = next_if(chars, |next| {
         BLANKS.contains(&next) || matches!(next, '\'' | '"')
     }) {
+        follows_blank = BLANKS.contains(&next);
         match next {
             '\'' => read_single_quoted(chars, &mut value).ok_or(OPEN_QUOTE)?,
             '"' => read_double_quoted(chars, &mut value).ok_or(OPEN_QUOTE)?,
@@ -109,7 +128,11 @@ fn read_value(chars: &mut Chars<'_>) -> Result<String, &'static str> {
     }
 
     let mut length_without_blanks = value.len();
+    let mut has_comment = false;
     while let Some(next) = chars.next().filter(|next| !LINE_ENDS.contains(next)) {
+        has_comment |= follows_blank && next == '#';
+        follows_blank = BLANKS.contains(&next);
+
         if next == '\\' {
             value.extend(chars.next().filter(|escaped| !LINE_ENDS.contains(escaped)));
         } else {
@@ -120,7 +143,10 @@ fn read_value(chars: &mut Chars<'_>) -> Result<String, &'static str> {
         }
     }
     value.truncate(length_without_blanks);
-    Ok(value)
+    Ok(Value {
+        text: value,
+        has_comment,
+    })
 }
 
 /// Returns `None` if the file ends before the closing quote.
@@ -176,6 +202,26 @@ mod tests {
                 "{text:?}"
             );
         }
+    }
+
+    #[test]
+    fn warns_of_a_comment_after_a_value() {
+        for text in ["A=hunter2 # c", "A='hunter2'\t#c", "A= # c"] {
+            let file = parse(format!("B=b\n{text}").as_bytes());
+            let [warning] = &file.warnings[..] else {
+                panic!("{text}: {file:?}");
+            };
+            assert!(
+                warning.starts_with("line 2: the value of A") && !warning.contains("hunter2"),
+                "{warning}"
+            );
+            assert!(file.problems.is_empty() && file.variables["A"].contains('#'));
+        }
+
+        assert_eq!(
+            parse(b"A=a#b\nB='a #b'\nC=#a\nD=a\\ #b\n # c").warnings,
+            [""; 0]
+        );
     }
 
     #[test]

@@ -66,6 +66,12 @@ pub(super) fn add_own_entry(merged: &mut MergedConfig) {
     }
 }
 
+/// Returns the name of the first host in `members`.
+pub(super) fn first_name(merged: &MergedConfig) -> Option<String> {
+    let hosts = parse_hosts(&merged.get(MEMBERS)?.value).ok()?;
+    hosts.into_iter().next().map(|host| host.name)
+}
+
 /// Returns the only entry with this host's name, or else the only one with its address.
 fn find_own<'a>(
     hosts: &'a [DeclaredHost],
@@ -135,6 +141,7 @@ pub(crate) fn read(
     // Only a warning, because Docker mounts secrets with this mode.
     let metadata = parser
         .optional_path(BOOTSTRAP_SECRET_FILE)
+        .filter(|_| parser.reads_files)
         .and_then(|path| path.metadata().ok());
     if metadata.is_some_and(|file| file.permissions().mode() & 0o006 != 0) {
         parser.add_warning(
@@ -153,7 +160,9 @@ pub(crate) fn read(
 
 /// A member needs the secret only to admit other hosts, so an unusable file stops only a host that has yet to join.
 fn read_bootstrap_secret(parser: &mut ConfigParser, has_member: bool) -> Option<BootstrapSecret> {
-    let path = parser.path(BOOTSTRAP_SECRET_FILE)?;
+    let path = parser
+        .path(BOOTSTRAP_SECRET_FILE)
+        .filter(|_| parser.reads_files)?;
     let secret = read_secret(&path)
         .and_then(|text| BootstrapSecret::parse(&text).map_err(InvalidValue::new));
 

@@ -12,6 +12,7 @@ mod advertise;
 mod auth;
 mod backup;
 pub mod certificates;
+mod check;
 mod cluster;
 mod compaction;
 mod console_url;
@@ -36,12 +37,14 @@ mod spelling;
 mod takeover;
 #[cfg(test)]
 mod tests;
+pub mod toml_file;
 mod traces;
 mod url;
 mod user_dir;
 
 pub use certificates::tls::TlsFilePaths;
 pub(crate) use certificates::tls::names_in;
+pub use check::check_file;
 pub use error::ConfigError;
 pub(crate) use error::InvalidValue;
 pub use kvorum_settings::{ADVERTISE, DATA_DIR, DATA_DIR_DEFAULT, NAME};

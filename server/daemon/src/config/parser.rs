@@ -27,6 +27,8 @@ pub(crate) struct ConfigParser {
     pub(crate) disabled: Vec<String>,
     /// Set in etcd mode.
     pub(crate) etcd: Option<EtcdRules>,
+    /// False away from the host, where the files that the settings name do not exist.
+    pub(crate) reads_files: bool,
 }
 
 /// Relaxed validation for etcd mode, in which any configuration that etcd accepts must work: out-of-range numbers are
@@ -47,6 +49,15 @@ impl ConfigParser {
             warnings: Vec::new(),
             disabled: Vec::new(),
             etcd,
+            reads_files: true,
+        }
+    }
+
+    /// Returns a parser that checks only the values themselves.
+    pub(super) fn without_host(merged: MergedConfig) -> Self {
+        Self {
+            reads_files: false,
+            ..Self::new(merged, None)
         }
     }
 

@@ -49,6 +49,7 @@ pub(crate) fn read(
     }
 
     let (tls, tls_files) = tls::read_peers(parser, policy).unzip();
+    let tls_files = tls_files.or_else(|| tls::unread_paths(parser, &tls::PEERS));
     let advertise = advertise?;
     let has_peers = cluster.map_or(0, |cluster| cluster.initial.len()) > 1;
     if has_peers && listen.is_empty() && parser.unix_urls(catalog::LISTEN_PEER_URLS).is_empty() {

@@ -33,8 +33,18 @@ pub fn environment() -> io::Result<Vec<(OsString, OsString)>> {
 }
 
 fn read_environment_file() -> io::Result<EnvironmentFile> {
+    static WARNINGS: Once = Once::new();
+
     match fs::read(ENVIRONMENT_FILE) {
-        Ok(bytes) => Ok(environment_file::parse(&bytes)),
+        Ok(bytes) => {
+            let file = environment_file::parse(&bytes);
+            WARNINGS.call_once(|| {
+                for warning in &file.warnings {
+                    eprintln!("warning: {ENVIRONMENT_FILE}: {warning}");
+                }
+            });
+            Ok(file)
+        }
         Err(error)
             if matches!(
                 error.kind(),

@@ -141,7 +141,7 @@ pub(crate) struct TimingConfig {
 
 /// Validates all settings. Reports all problems, not only the first.
 pub(crate) fn check(mut parser: ConfigParser) -> Result<HostSettings, Vec<ConfigError>> {
-    match settings(&mut parser) {
+    match parse(&mut parser) {
         Some(settings) if parser.problems.is_empty() => Ok(HostSettings {
             warnings: parser.warnings,
             ..settings
@@ -189,7 +189,8 @@ impl HostSettings {
     }
 }
 
-fn settings(parser: &mut ConfigParser) -> Option<HostSettings> {
+/// Returns `None` after an error, and if the parser does not read a file that a setting needs.
+pub(super) fn parse(parser: &mut ConfigParser) -> Option<HostSettings> {
     let data_dir = data_dir(parser);
     let name = parser.name(catalog::NAME);
     let cluster = cluster::read(parser);
@@ -206,6 +207,7 @@ fn settings(parser: &mut ConfigParser) -> Option<HostSettings> {
     let advertise_client_urls = advertise_client_urls(parser, advertised.as_ref(), listen.as_ref());
     let tls_policy = tls_policy::read(parser).unwrap_or_default();
     let (tls, tls_files) = tls::read_clients(parser, &tls_policy).unzip();
+    let tls_files = tls_files.or_else(|| tls::unread_paths(parser, &tls::CLIENTS));
 
     let peers = match &listen {
         Some(listen) => peers::read(
@@ -256,6 +258,10 @@ fn settings(parser: &mut ConfigParser) -> Option<HostSettings> {
 
     Some(HostSettings {
         given: parser.merged().clone(),
+        advertise_console_url: console_url::read(parser, console_login),
+        health_ping: health_ping(parser),
+        takeover_skips: takeover::read(parser),
+        feature_level_limit: feature_level_limit(parser),
         data_dir: data_dir?,
         name: name?,
         cluster: cluster?,
@@ -284,13 +290,9 @@ fn settings(parser: &mut ConfigParser) -> Option<HostSettings> {
         io_threads: usize::try_from(io_threads?).ok()?,
         extensive_metrics: metrics? == "extensive",
         console_login: console_login?,
-        advertise_console_url: console_url::read(parser, console_login),
         console_acme: console_acme?,
         logging: logging?,
         traces: traces?,
-        health_ping: health_ping(parser),
-        takeover_skips: takeover::read(parser),
-        feature_level_limit: feature_level_limit(parser),
         warnings: Vec::new(),
         etcd: None,
     })

@@ -12,6 +12,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::error::{ConfigError, quote_setting, quote_value};
 use super::spelling::closest;
+use super::toml_file;
 
 /// An unknown variable counts as a misspelled setting with up to one typo for this many letters.
 const LETTERS_PER_TYPO: usize = 4;
@@ -87,13 +88,17 @@ pub(crate) fn merge(
 /// Values collected so far, with the problems found.
 #[derive(Default)]
 pub(super) struct Collected {
-    values: MergedConfig,
+    pub(super) values: MergedConfig,
     pub(super) problems: Vec<ConfigError>,
+    /// About strings that are valid, but probably not what their author has seen.
+    pub(super) warnings: Vec<String>,
+    /// Keys whose line has a syntax error.
+    pub(super) skipped: Vec<String>,
 }
 
 impl Collected {
-    /// Adds the `KVORUM_…` variables, then the configuration file if one is specified. Returns a warning about the
-    /// variables that are ignored.
+    /// Adds the `KVORUM_…` variables, then the configuration file if one is specified. Returns the warnings, such
+    /// as that about the variables that are ignored.
     pub(super) fn add_environment(
         &mut self,
         environment: impl Iterator<Item = (OsString, OsString)>,
@@ -119,8 +124,13 @@ impl Collected {
         unknown.retain(|variable| !self.reject_misspelled(variable));
         self.values.remove(CONFIG.name);
 
-        (!unknown.is_empty())
-            .then(|| format!("unknown variables have no effect: {}", unknown.join(", ")))
+        if !unknown.is_empty() {
+            self.warnings.push(format!(
+                "unknown variables have no effect: {}",
+                unknown.join(", ")
+            ));
+        }
+        (!self.warnings.is_empty()).then(|| self.warnings.join("; "))
     }
 
     /// Rejects a variable whose name is close to that of a setting that is unset. Images and Kubernetes set many others,
@@ -192,7 +202,7 @@ impl Collected {
         }
     }
 
-    fn add_file(&mut self, path: &Path, source: &ConfigSource) {
+    pub(super) fn add_file(&mut self, path: &Path, source: &ConfigSource) {
         let text = match text_file::read_to_string(path) {
             Ok(text) => text,
             Err(error) => {
@@ -206,21 +216,24 @@ impl Collected {
                 return;
             }
         };
-        let table = match DeTable::parse(&text) {
-            Ok(table) => table.into_inner(),
-            Err(error) => {
-                let line = line_of(&text, error.span().map_or(0, |span| span.start));
-                let message = error.message();
-                self.problems.push(ConfigError::new(format!(
-                    "file {} line {line}: {message}",
-                    path.display()
-                )));
-                return;
-            }
-        };
+        let place = |line| ConfigSource::File(path.to_owned(), line);
+        let errors = toml_file::syntax_errors(&text);
+        for (line, cause) in &errors {
+            self.problems
+                .push(ConfigError::new(format!("{}: {cause}", place(*line))));
+        }
 
+        // The other lines may have mistakes too.
+        let text = toml_file::repaired(&text);
+        for (line, character) in toml_file::invisible_in_strings(&text) {
+            self.warnings
+                .push(format!("{}: a string has the {character}", place(line)));
+        }
+
+        let table = DeTable::parse_recoverable(&text).0.into_inner();
         for (name, value) in table {
-            let source = ConfigSource::File(path.to_owned(), line_of(&text, name.span().start));
+            let line = line_of(&text, name.span().start);
+            let source = place(line);
             match TABLES.into_iter().find(|table| table == name.get_ref()) {
                 Some(table) => self.add(
                     table,
@@ -229,6 +242,9 @@ impl Collected {
                         source,
                     },
                 ),
+                None if errors.iter().any(|(invalid, _)| *invalid == line) => {
+                    self.skipped.push(name.into_inner().into_owned())
+                }
                 None => self.add_file_key(name.get_ref(), value.get_ref(), source),
             }
         }

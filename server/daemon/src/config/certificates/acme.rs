@@ -51,7 +51,7 @@ pub(crate) fn read(
         Some(Vec::new())
     };
 
-    let directory_ca_pem = if parser.is_set(catalog::CONSOLE_ACME_CA_FILE) {
+    let directory_ca_pem = if parser.is_set(catalog::CONSOLE_ACME_CA_FILE) && parser.reads_files {
         parser
             .read(catalog::CONSOLE_ACME_CA_FILE, read_ca)
             .map(Some)

@@ -31,7 +31,7 @@ pub struct TlsFilePaths {
 }
 
 /// Setting names for one kind of listener.
-struct TlsKeys {
+pub(crate) struct TlsKeys {
     cert: &'static str,
     key: &'static str,
     trusted_ca: &'static str,
@@ -40,7 +40,7 @@ struct TlsKeys {
     restrictions: &'static [&'static str],
 }
 
-const CLIENTS: TlsKeys = TlsKeys {
+pub(crate) const CLIENTS: TlsKeys = TlsKeys {
     cert: catalog::CERT_FILE,
     key: catalog::KEY_FILE,
     trusted_ca: catalog::TRUSTED_CA_FILE,
@@ -51,7 +51,7 @@ const CLIENTS: TlsKeys = TlsKeys {
         catalog::CLIENT_CERT_ALLOWED_HOSTNAME,
     ],
 };
-const PEERS: TlsKeys = TlsKeys {
+pub(crate) const PEERS: TlsKeys = TlsKeys {
     cert: catalog::PEER_CERT_FILE,
     key: catalog::PEER_KEY_FILE,
     trusted_ca: catalog::PEER_TRUSTED_CA_FILE,
@@ -173,13 +173,7 @@ fn read_files(
         return None;
     }
 
-    let paths = TlsFilePaths {
-        cert: parser.optional_path(keys.cert)?,
-        key: parser.optional_path(keys.key)?,
-        trusted_ca: parser.optional_path(keys.trusted_ca),
-        others: parser.optional_path(keys.crl).into_iter().collect(),
-    };
-
+    let paths = paths(parser, keys).filter(|_| parser.reads_files)?;
     let files = CertificateFiles {
         certificate_pem: read(parser, keys.cert)?,
         key_pem: read(parser, keys.key)?,
@@ -212,6 +206,23 @@ fn read_files(
     }
 
     Some((files, paths))
+}
+
+fn paths(parser: &mut ConfigParser, keys: &TlsKeys) -> Option<TlsFilePaths> {
+    Some(TlsFilePaths {
+        cert: parser.optional_path(keys.cert)?,
+        key: parser.optional_path(keys.key)?,
+        trusted_ca: parser.optional_path(keys.trusted_ca),
+        others: parser.optional_path(keys.crl).into_iter().collect(),
+    })
+}
+
+/// Returns a listener's paths if the parser reads no files. The other settings depend on whether there are any.
+pub(crate) fn unread_paths(parser: &mut ConfigParser, keys: &TlsKeys) -> Option<TlsFilePaths> {
+    if parser.reads_files {
+        return None;
+    }
+    paths(parser, keys)
 }
 
 fn read(parser: &mut ConfigParser, key: &'static str) -> Option<Vec<u8>> {
