@@ -25,8 +25,7 @@ use kvorum_tests::skip::{can_unshare_or_skip, program_or_skip};
 use crate::client_libraries::{build_go, python_with};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 25] = [
-    "backup/lost-majority.md",
+const PAGES_WITHOUT_COMMANDS: [&str; 24] = [
     "backup/s3.md",
     "commands.md",
     "console-tour.md",
