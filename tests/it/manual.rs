@@ -25,13 +25,14 @@ use kvorum_tests::skip::{can_unshare_or_skip, program_or_skip};
 use crate::client_libraries::{build_go, python_with};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 24] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 26] = [
     "backup/s3.md",
     "commands.md",
     "console-tour.md",
     "contributing.md",
     "declared-cluster.md",
     "differences-from-etcd.md",
+    "glossary.md",
     "guarantees.md",
     "guides/containers.md",
     "guides/disk-encryption.md",
@@ -47,6 +48,7 @@ const PAGES_WITHOUT_COMMANDS: [&str; 24] = [
     "project/compatibility.md",
     "project/testing.md",
     "security.md",
+    "security/secrets.md",
     "security/stolen-host.md",
     "unattended-operation.md",
     "upgrade.md",
