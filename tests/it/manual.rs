@@ -55,7 +55,7 @@ const PAGES_WITHOUT_COMMANDS: [&str; 26] = [
 ];
 
 /// Programs that the pages or this test use.
-const PROGRAMS: [&str; 5] = ["curl", "ip", "stunnel", "timeout", "unshare"];
+const PROGRAMS: [&str; 6] = ["curl", "ip", "openssl", "stunnel", "timeout", "unshare"];
 
 /// Timeout per page, about ten times what the slowest one takes.
 const TIMEOUT_S: &str = "300";
