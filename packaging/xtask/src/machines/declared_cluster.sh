@@ -15,7 +15,7 @@ block() {
     ' "$1"
 }
 
-install_package=$(block $manual/install.md '2. Install the package' console)
+install_package=$(block $manual/install.md '1. Install the package' console)
 create_secret=$(block $manual/declared-cluster.md 'Set up a site' console)
 start_member=$(block $manual/declared-cluster.md 'Set up a site' console 2)
 create_backup_keys=$(grep -o 'kvorum backup setup --recovery-key [^`]*' $manual/backup/set-up.md)
