@@ -20,7 +20,7 @@ async fn save_snapshot(host: &TestHost, dir: &Path) -> PathBuf {
     let mut stream = host
         .handle()
         .maintenance()
-        .snapshot(&AuthInfo::internal())
+        .snapshot(&AuthInfo::internal(), None)
         .await
         .expect("the snapshot starts");
     let mut bytes = Vec::new();

@@ -71,7 +71,7 @@ async fn root_only_requests(
         attempt: 0,
     };
 
-    let snapshot = match handle.maintenance().snapshot(caller).await {
+    let snapshot = match handle.maintenance().snapshot(caller, None).await {
         Err(SnapshotError::Rejected(rejection)) => Some(rejection),
         _ => None,
     };

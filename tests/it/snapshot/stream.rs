@@ -1,6 +1,5 @@
 //! Snapshots during other activity: writes, clients that disconnect, and further snapshots.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -8,12 +7,11 @@ use kvorum_etcd_files::bbolt::SnapshotItem;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
-use kvorum_tests::rpc::Rpc;
 use tonic::Code;
 
 use super::content::write_many;
 use super::{read, save};
-use crate::support::compare::{assert_rejected, op, put, txn};
+use crate::support::compare::{op, put, txn};
 
 /// Returns the latest values of the two keys that are always written together.
 fn pair_in(items: &[SnapshotItem]) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
@@ -116,53 +114,30 @@ async fn canceled_downloads_release_resources() {
         "{names:?}"
     );
 
-    loop {
-        match save(&rpc).await {
-            Ok(file) => break assert!(read(&file).0.records >= 20_000),
-            Err(busy) => assert_eq!(busy.code(), Code::ResourceExhausted, "{busy}"),
-        }
-    }
+    let file = save(&rpc).await.expect("it waits for its turn");
+    assert!(read(&file).0.records >= 20_000);
 }
 
 #[tokio::test]
-async fn limits_concurrent_snapshots() {
+#[ignore = "slow tier: long"]
+async fn stalled_downloads_give_way_to_another() {
     let dir = TestDir::new("snapshot-many");
     let member = Member::plain(&dir).started();
     let rpc = member.rpc().await;
     write_many(&rpc, 20_000, 1000).await;
 
-    let mut waiting = Vec::new();
-    let mut start_download = async |client: Rpc| {
+    let mut stalled = Vec::new();
+    for _ in 0..4 {
+        let client = member.rpc().await;
         let mut stream = client.open::<pb::SnapshotRequest>();
         stream.send(pb::SnapshotRequest {}).await;
         stream.next().await.expect("the first part");
-        waiting.push((client, stream));
-    };
-    for _ in 0..3 {
-        start_download(member.rpc().await).await;
+        stalled.push((client, stream));
     }
-
-    // The per-client limit leaves one slot for other clients.
-    let per_client_limit =
-        "kvorum: too many snapshot downloads by this client (3): wait for one to finish";
-    assert_rejected(
-        save(&rpc).await.map(|_| ()),
-        Code::ResourceExhausted,
-        per_client_limit,
-    );
-    let other_client = || async {
-        let to = member.address();
-        let from = SocketAddr::from(([127, 0, 0, 2], 0));
-        Rpc::connect_from(from, to).await.expect("connects")
-    };
-    start_download(other_client().await).await;
-
-    let text = "kvorum: too many snapshots in progress (limit 4, because each needs disk space); wait for one to finish";
-    let fifth = save(&other_client().await).await;
-    assert_rejected(fifth.map(|_| ()), Code::ResourceExhausted, text);
-
-    // Stalled downloads do not block writes.
     rpc.call(put("meanwhile", "1")).await.expect("put");
+
+    let fifth = save(&rpc).await.expect("it waits for its turn");
+    assert!(read(&fifth).0.records > 20_000);
 }
 
 #[tokio::test]

@@ -34,7 +34,7 @@ pub struct ServerOptions {
     pub connections_max: usize,
     /// Time from accepting a connection to the end of the TLS handshake.
     pub handshake_timeout: Duration,
-    /// Time from the handshake to the first protocol bytes, and for receiving the headers of an HTTP/1 request.
+    /// Time from the handshake to the first protocol bytes, and for the headers of a request to the console or the metrics.
     pub header_timeout: Duration,
     /// Access policy for HTTP on client listeners, and the switch for the JSON gateway.
     pub access: Access,

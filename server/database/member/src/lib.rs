@@ -91,10 +91,13 @@ pub use start_error::{BootstrapError, StartError};
 pub use state::auth::password_hasher::PasswordError;
 pub use state::console_query::ConsoleQuery;
 pub use state::memory::index_limits::INDEX_BYTES_MIN;
+pub use state::memory::permits::{BlockedByOwnRequests, Permit, Permits};
 pub use state::memory::pool::{
     MemoryClient, MemoryPool, MemoryReservation, REPLY_FREE_BYTES, StandingMemory,
 };
-pub use state::memory::progress::{ConnectionProgress, Stalled, TrackedSocket, Transfer};
+pub use state::memory::progress::{
+    ConnectionProgress, Stalled, StreamTransfer, TrackedSocket, Transfer,
+};
 pub use state::memory::usage::MemoryUsage;
 pub use state::planned_removal::PlannedRemoval;
 pub use state::watch_service::ended_watches::{EndedWatch, REPORTED_KEY_BYTES_MAX};

@@ -84,7 +84,7 @@ async fn start(
     let mut snapshot = console
         .member
         .maintenance()
-        .snapshot(&auth_info)
+        .snapshot(&auth_info, kvorum_member::request_memory::connection())
         .await
         .map_err(unavailable)?;
     let first = snapshot.next().await.map_err(unavailable)?;

@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use kvorum_admin_api::endpoints::KEY_COMMAND_ROUTES;
 use kvorum_admin_api::{Endpoint, ErrorCode, Input, Route};
 use kvorum_member::request_memory::RequestMemory;
-use kvorum_member::{AdminError, Admission, ConnectionInfo};
+use kvorum_member::{AdminError, Admission, ConnectionInfo, ConnectionProgress};
 use serde::Serialize;
 use utoipa::{IntoParams, ToSchema};
 
@@ -61,7 +61,7 @@ enum Reach {
 #[derive(Clone, Copy)]
 struct Terms {
     body_bytes_max: usize,
-    /// True before a login, and for a request that holds one of its user's few slots.
+    /// True before a login.
     has_body_timeout: bool,
     is_read_only: bool,
     reach: Reach,
@@ -238,7 +238,8 @@ impl RouteRule {
         let mut account = console
             .accounts
             .of(&console.member, &caller, head.extensions.remove());
-        if let Some(progress) = head.extensions.get() {
+        let connection: Option<Arc<ConnectionProgress>> = head.extensions.remove();
+        if let Some(progress) = &connection {
             account.memory = account.memory.on_connection(progress);
         }
         let body = charged_body::track(body, &account.memory);
@@ -248,14 +249,15 @@ impl RouteRule {
             && self.route.input != Input::Upload
             && KEY_COMMAND_ROUTES.contains(&self.route);
         let slot = if needs_slot {
-            Some(account.slot().await)
+            let slot = account.slots.acquire(connection).await;
+            Some(slot.map_err(|error| AdminError::unavailable(error.to_string()))?)
         } else {
             None
         };
 
         let terms = Terms {
             body_bytes_max: (self.body_bytes_max)(&console),
-            has_body_timeout: needs_slot || self.access == RouteAccess::Public,
+            has_body_timeout: self.access == RouteAccess::Public,
             is_read_only: self.is_read_only,
             reach: self.reach,
         };

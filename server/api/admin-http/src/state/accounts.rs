@@ -4,9 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use kvorum_member::request_memory::RequestAccount;
-use kvorum_member::{Administrator, MemberHandle, MemoryClient};
+use kvorum_member::{Administrator, MemberHandle, MemoryClient, Permits};
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::login::ConsoleCaller;
 
@@ -31,15 +30,7 @@ pub(crate) struct Accounts(Mutex<HashMap<Holder, Account>>);
 #[derive(Clone, Debug)]
 pub(crate) struct Account {
     pub(crate) memory: RequestAccount,
-    slots: Arc<Semaphore>,
-}
-
-impl Account {
-    /// Waits for one of the user's slots.
-    pub(crate) async fn slot(&self) -> OwnedSemaphorePermit {
-        let slot = Arc::clone(&self.slots).acquire_owned().await;
-        slot.expect("the line is never closed")
-    }
+    pub(crate) slots: Arc<Permits>,
 }
 
 impl Accounts {
@@ -65,7 +56,7 @@ impl Accounts {
         accounts.retain(|_, account| account.memory.is_in_use());
         let account = accounts.entry(holder).or_insert_with(|| Account {
             memory: RequestAccount::new(member.memory().client(), reserve_bytes),
-            slots: Arc::new(Semaphore::new(SLOTS)),
+            slots: Arc::new(Permits::new(SLOTS)),
         });
 
         let mut account = account.clone();

@@ -106,6 +106,44 @@ async fn connection_with_an_unread_response_gives_way() {
 }
 
 #[tokio::test]
+async fn stalled_upload_gives_way_to_the_next_operation_of_its_user() {
+    let console = console(16 * MIB).await;
+    let browser = console.sign_up_ada().await;
+    let dir = TestDir::new("upload");
+    let router = administrator_guard::router(console.state());
+    tokio::spawn(socket::serve(dir.path(), "a", router).expect("it listens"));
+
+    let upload = async |rest: &str| {
+        let connected = UnixStream::connect(dir.path().join(ADMIN_SOCKET)).await;
+        let mut socket = connected.expect("it listens");
+        let request = format!(
+            "POST /admin/v1/keys/import?prefix=a/ HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\
+             content-type: application/octet-stream\r\ncontent-length: 11\r\n\r\n'a/b': {rest}"
+        );
+        socket.write_all(request.as_bytes()).await.expect("open");
+        let mut response = String::new();
+        let _ = socket.read_to_string(&mut response).await;
+        response
+    };
+    let next = async {
+        let status = async || {
+            browser
+                .get("/admin/v1/keys/bulk")
+                .await
+                .json::<Option<BulkChange>>()
+        };
+        while status().await.is_none() {
+            tokio::task::yield_now().await;
+        }
+        upload("'1'\n").await
+    };
+
+    let (stalled, next) = tokio::join!(upload(""), next);
+    assert_eq!(stalled, "", "it is closed without a response");
+    assert!(next.starts_with("HTTP/1.1 200"), "{next}");
+}
+
+#[tokio::test]
 async fn admin_socket_lists_and_deletes_keys_while_the_pool_is_full() {
     let console = console(16 * MIB).await;
     let browser = console.sign_up_ada().await;

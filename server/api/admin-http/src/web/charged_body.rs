@@ -11,8 +11,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use kvorum_member::request_memory::{self, RequestAccount, RequestMemory};
-use kvorum_member::{AdminError, Transfer};
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use kvorum_member::{AdminError, Permit, Transfer};
+use tokio::sync::mpsc;
 
 /// Size of the parts in which a response is passed to its connection, in bytes.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -54,7 +54,7 @@ pub(crate) fn receive(body: Body) -> Body {
 struct Holdings {
     memory: RequestMemory,
     account: RequestAccount,
-    _slot: Option<OwnedSemaphorePermit>,
+    _slot: Option<Permit>,
 }
 
 struct Chunk {
@@ -83,7 +83,7 @@ type Next = Result<Option<Bytes>, AdminError>;
 pub(crate) fn send(
     response: Response,
     (memory, account): (RequestMemory, RequestAccount),
-    slot: Option<OwnedSemaphorePermit>,
+    slot: Option<Permit>,
 ) -> Response {
     let (mut head, body) = response.into_parts();
     let length = body.size_hint().exact();

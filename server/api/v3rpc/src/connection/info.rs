@@ -34,6 +34,8 @@ pub(crate) struct ConnectionInfo {
     pub(crate) client: Arc<ClientConnection>,
     pub(crate) limiter: Arc<ClientLimiter>,
     pub(crate) progress: Arc<ConnectionProgress>,
+    /// True if its calls share one receive window, as in HTTP/2.
+    pub(crate) is_multiplexed: bool,
     /// The client's account in the memory pool, as this connection uses it.
     pub(crate) memory: Arc<MemoryClient>,
     /// Unread responses of this connection.

@@ -124,7 +124,7 @@ impl From<Error> for Status {
             // No client may take this code for a rejection, or retry after it.
             Error::ResponseOmitted => (Unknown, "kvorum: the request was applied, but its response does not fit into the member's memory, or has been compacted: read the keys separately"),
             Error::TooManyKeys => (ResourceExhausted, "kvorum: the request deletes, copies or compares too many keys at once, and was not executed: split it into smaller ranges, or delete a prefix in batches with `kvorum keys delete-prefix PREFIX`"),
-            Error::TooManyWatchers => (ResourceExhausted, "kvorum: too many watchers for the member's memory-limit"),
+            Error::TooManyWatchers => (ResourceExhausted, "kvorum: too many watchers for the member's memory-limit: cancel unused watchers, or raise it"),
             Error::TooManyLeases => (ResourceExhausted, "kvorum: too many leases for the member's memory-limit: revoke unused leases, or share one among many keys"),
             Error::StorageShareReached => (ResourceExhausted, "kvorum: this application has reached its share of the storage, and the rest is reserved for other applications: delete some of its keys (`kvorum status` names the limit to raise)"),
             Error::LeaseShareReached => (ResourceExhausted, "kvorum: this application has reached its share of the leases, and the rest is reserved for other applications: revoke unused leases, or share one among many keys"),
@@ -182,7 +182,7 @@ impl From<SnapshotError> for Status {
     fn from(error: SnapshotError) -> Self {
         let code = match error {
             SnapshotError::Rejected(error) => return error.into(),
-            SnapshotError::TooMany | SnapshotError::DiskFull { .. } => Code::ResourceExhausted,
+            SnapshotError::Blocked(_) | SnapshotError::DiskFull { .. } => Code::ResourceExhausted,
             SnapshotError::FlushTimeout => Code::Unavailable,
             SnapshotError::Canceled => Code::Cancelled,
             SnapshotError::Storage(_) => Code::Internal,

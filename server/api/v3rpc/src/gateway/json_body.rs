@@ -9,6 +9,7 @@ use kvorum_member::{MemoryClient, MemoryReservation, Transfer};
 
 use super::transcode::{JsonSplitter, TranscodeError};
 use crate::error::{Code, Status};
+use crate::limits::client::ClientLimiter;
 use crate::limits::receive::{MESSAGE_COPIES, RECEIVE_FREE_BYTES};
 
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -53,6 +54,8 @@ pub(super) struct JsonBody {
     has_ended: bool,
     message_bytes_max: usize,
     memory: Arc<MemoryClient>,
+    /// Bounds the values that wait for memory, if they would fill a window that the connection's other calls need.
+    shared_window: Option<Arc<ClientLimiter>>,
     /// Memory for the incomplete value, unless it is small.
     reservation: Option<MemoryReservation>,
     /// Set while the incomplete value waits for the client.
@@ -64,6 +67,7 @@ impl JsonBody {
         body: HttpBody,
         message_bytes_max: usize,
         memory: &Arc<MemoryClient>,
+        shared_window: Option<Arc<ClientLimiter>>,
     ) -> Self {
         Self {
             body,
@@ -71,6 +75,7 @@ impl JsonBody {
             has_ended: false,
             message_bytes_max,
             memory: Arc::clone(memory),
+            shared_window,
             reservation: None,
             transfer: None,
         }
@@ -126,13 +131,17 @@ impl JsonBody {
                 .size_hint()
                 .upper()
                 .and_then(|bytes| usize::try_from(bytes).ok());
-            let bytes = rest.map_or(max, |rest| max.min(buffered_bytes.saturating_add(rest)));
+            let json_bytes = rest.map_or(max, |rest| max.min(buffered_bytes.saturating_add(rest)));
             // The call keeps this reservation, so that it need not wait again. Base64 has three bytes in four characters.
-            let bytes = bytes.min(self.message_bytes_max) * MESSAGE_COPIES / 4 * 3;
+            let bytes = json_bytes.min(self.message_bytes_max).div_ceil(4) * 3;
 
             // The client cannot send while the value waits for memory.
             self.transfer = None;
-            let reserved = Arc::clone(&self.memory).reserve_exact(bytes).await;
+            let memory = Arc::clone(&self.memory);
+            let reserved = match self.shared_window.clone() {
+                Some(limiter) => limiter.reserve_message(memory, bytes, json_bytes).await,
+                None => memory.reserve_exact(bytes * MESSAGE_COPIES).await,
+            };
             self.reservation = Some(reserved.map_err(|error| BodyError::Limit(error.into()))?);
         }
 
@@ -184,6 +193,7 @@ mod tests {
             body,
             5,
             &MemoryPool::new(1 << 20, 0, Duration::ZERO, drop).client(),
+            None,
         )
     }
 

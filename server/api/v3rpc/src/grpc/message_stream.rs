@@ -248,7 +248,8 @@ impl MessageStream {
             // The client cannot send while the message waits for memory.
             self.transfer = None;
             let memory = Arc::clone(&self.memory);
-            let reserving = Arc::clone(&self.limiter).reserve_message(memory, message_bytes);
+            let reserving =
+                Arc::clone(&self.limiter).reserve_message(memory, message_bytes, message_bytes);
             self.reservation = ReservationState::Waiting(Box::pin(reserving));
         }
 

@@ -47,6 +47,7 @@ impl ResponseStream {
     pub(crate) async fn send(&mut self, head: Bytes, body: Bytes, messages: usize) {
         let content_bytes = (head.len() + body.len()).saturating_sub(messages * PREFIX_BYTES);
         let _unsent = self.unsent.hold(PAYLOAD_BYTES + head.len());
+        let _transfer = self.info.progress.begin_stream_transfer();
 
         self.wait_for_capacity().await;
         self.count_sent(messages, content_bytes);

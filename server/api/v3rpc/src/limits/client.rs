@@ -19,7 +19,7 @@ use kvorum_net::address_prefix;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::access::client_identity::ClientIdentity;
-use crate::limits::limit_error::{ClientLimitError, SNAPSHOTS_MAX};
+use crate::limits::limit_error::ClientLimitError;
 use crate::limits::receive::{
     MESSAGE_COPIES, WAITING_BYTES_MAX, all_waiting_bytes_max, stream_window_bytes,
 };
@@ -83,7 +83,6 @@ pub(crate) struct ClientLimiter {
     open_streams: AtomicUsize,
     /// Account in the memory pool.
     pub(crate) memory: Arc<MemoryClient>,
-    snapshots: Semaphore,
     through_gateway: Arc<Semaphore>,
 }
 
@@ -103,23 +102,23 @@ impl ClientLimiter {
             all_waiting_bytes,
             window_bytes: stream_window_bytes(pool.capacity_bytes()),
             memory: pool.client(),
-            snapshots: semaphore(SNAPSHOTS_MAX),
             through_gateway: Arc::new(semaphore(limits.through_gateway)),
         }
     }
 
-    /// Reserves the memory for a partly received message. Fails if too many of them are waiting already.
+    /// Reserves the memory for a partly received message, which takes `wire_bytes` on the connection. Fails if too many of them are waiting already.
     pub(crate) async fn reserve_message(
         self: Arc<Self>,
         memory: Arc<MemoryClient>,
         message_bytes: usize,
+        wire_bytes: usize,
     ) -> Result<MemoryReservation, Error> {
         let mut reserving = pin!(memory.reserve_exact(message_bytes * MESSAGE_COPIES));
         if let Some(result) = reserving.as_mut().now_or_never() {
             return result;
         }
 
-        let bytes = u32::try_from(message_bytes)
+        let bytes = u32::try_from(wire_bytes)
             .unwrap_or(u32::MAX)
             .min(self.window_bytes);
         // Each client may have one, so that a flood from others rejects no occasional message.
@@ -167,13 +166,6 @@ impl ClientLimiter {
             // Fails only if the semaphore is closed, which never happens.
             Err(_) => std::future::pending().await,
         }
-    }
-
-    /// Returns a permit for one snapshot download.
-    pub(crate) fn acquire_snapshot(&self) -> Result<SemaphorePermit<'_>, ClientLimitError> {
-        self.snapshots
-            .try_acquire()
-            .map_err(|_| ClientLimitError::Snapshots)
     }
 
     /// Permits for calls through the JSON gateway.
@@ -354,7 +346,7 @@ mod tests {
         let _held = pool.client().reserve_exact(24 * MIB).await.expect("fits");
 
         let reserve = |limiter: &Arc<ClientLimiter>, bytes| {
-            Arc::clone(limiter).reserve_message(Arc::clone(&limiter.memory), bytes)
+            Arc::clone(limiter).reserve_message(Arc::clone(&limiter.memory), bytes, bytes)
         };
 
         // Returns the messages of a new client that are waiting. Each has 64 KiB in its window.

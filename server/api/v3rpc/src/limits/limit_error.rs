@@ -2,10 +2,6 @@
 
 use crate::error::{Code, Status};
 
-/// Maximum number of concurrent snapshot downloads per client. The member allows one more, which is left for other
-/// clients.
-pub(crate) const SNAPSHOTS_MAX: usize = 3;
-
 /// Limit that a client has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ClientLimitError {
@@ -15,8 +11,6 @@ pub(crate) enum ClientLimitError {
     Memory,
     /// The client may have no more memory for calls.
     CallMemory,
-    /// Maximum number of snapshot downloads.
-    Snapshots,
 }
 
 impl From<ClientLimitError> for Status {
@@ -36,9 +30,6 @@ impl From<ClientLimitError> for Status {
                  responses, or raise it"
                     .to_owned()
             }
-            ClientLimitError::Snapshots => format!(
-                "kvorum: too many snapshot downloads by this client ({SNAPSHOTS_MAX}): wait for one to finish"
-            ),
         };
         Self::new(Code::ResourceExhausted, text)
     }

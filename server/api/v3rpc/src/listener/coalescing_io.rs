@@ -135,11 +135,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> CoalescingIo<S> {
         true
     }
 
-    /// Returns `true` while the client has not finished a header block.
-    pub(crate) fn in_header_block(&self) -> bool {
-        self.0.borrow().monitor.in_header_block()
-    }
-
     /// Returns what decides the memory of the client's headers.
     pub(crate) fn header_blocks(&self) -> HeaderBlocks {
         self.0.borrow().monitor.header_blocks()

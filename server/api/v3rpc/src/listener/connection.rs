@@ -491,6 +491,7 @@ impl ConnectedClient {
             memory,
             read_receipt: Arc::default(),
             calls: CallExecutor::default(),
+            is_multiplexed: false,
         }
     }
 }

@@ -80,8 +80,6 @@ pub(crate) struct FrameMonitor {
     sent_goaways: usize,
     /// True while a header block lacks its last frame.
     expects_continuation: bool,
-    /// True if the current frame belongs to a header block.
-    in_headers: bool,
     /// Length of the frames of the latest header block, in bytes.
     header_bytes: usize,
     /// The largest that `header_bytes` has been.
@@ -96,18 +94,16 @@ impl FrameMonitor {
     /// Processes received bytes.
     pub(crate) fn record_received(&mut self, bytes: &[u8]) {
         self.has_received |= !bytes.is_empty();
-        let in_headers = &mut self.in_headers;
         let expects_continuation = &mut self.expects_continuation;
 
         self.received.feed(bytes, |head| {
             self.frames += 1;
-            *in_headers = matches!(head.kind, HEADERS | CONTINUATION);
             match head.kind {
                 HEADERS => self.header_bytes = head.payload_bytes,
                 CONTINUATION => self.header_bytes += head.payload_bytes,
                 _ => {}
             }
-            if *in_headers {
+            if matches!(head.kind, HEADERS | CONTINUATION) {
                 *expects_continuation = head.flags & END_HEADERS == 0;
                 self.peak_header_bytes = self.peak_header_bytes.max(self.header_bytes);
             }
@@ -122,11 +118,6 @@ impl FrameMonitor {
     /// Returns the bytes that are missing from the frame that is being received.
     pub(crate) const fn missing_bytes(&self) -> usize {
         self.received.payload_bytes
-    }
-
-    /// Returns `true` from the header of a HEADERS frame to the end of the block.
-    pub(crate) const fn in_header_block(&self) -> bool {
-        self.expects_continuation || self.in_headers && self.received.payload_bytes > 0
     }
 
     /// Returns what decides the memory of the client's headers.
@@ -198,14 +189,14 @@ mod tests {
         for last in [&b"de"[..], b""] {
             let continuation = frame(CONTINUATION, END_HEADERS, 1, last);
             let all = [&ping[..], &first, &continuation, &ping].concat();
-            let open = ping.len() + HEAD_BYTES..ping.len() + first.len() + continuation.len();
+            let open = ping.len() + HEAD_BYTES..ping.len() + first.len() + HEAD_BYTES;
             for chunk in 1..all.len() {
                 let mut monitor = FrameMonitor::default();
                 let mut fed = 0;
                 for bytes in all.chunks(chunk) {
                     monitor.record_received(bytes);
                     fed += bytes.len();
-                    let is_open = monitor.in_header_block();
+                    let is_open = monitor.header_blocks().expects_continuation;
                     assert_eq!(is_open, open.contains(&fed), "{fed} of {chunk}");
                 }
             }

@@ -52,6 +52,28 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(7_477);
 /// Idle timeout of the metrics and console listeners, which allow few connections.
 const SHORT_IDLE_TIMEOUT: Duration = Duration::from_secs(137);
 
+/// Time that a connection may take to send the head of a request, and to begin the next one.
+#[derive(Clone, Copy)]
+struct Timeouts {
+    head: Duration,
+    idle: Duration,
+}
+
+impl Timeouts {
+    /// A link may pause anywhere in a request, and the client is charged for what it has sent.
+    const AUTHENTICATED: Self = Self {
+        head: IDLE_TIMEOUT,
+        idle: IDLE_TIMEOUT,
+    };
+
+    const fn before_authentication(options: &ServerOptions) -> Self {
+        Self {
+            head: options.header_timeout,
+            idle: SHORT_IDLE_TIMEOUT,
+        }
+    }
+}
+
 /// Serves the HTTP endpoints and the JSON gateway.
 pub(crate) async fn serve_gateway(
     cx: Rc<IoContext>,
@@ -61,9 +83,9 @@ pub(crate) async fn serve_gateway(
 ) -> io::Result<()> {
     let options = Arc::clone(&cx.options);
     let (scope, identity) = (info.scope, info.identity.clone());
-    let idle_timeout = match scope {
-        ListenerScope::Metrics => SHORT_IDLE_TIMEOUT,
-        _ => IDLE_TIMEOUT,
+    let timeouts = match scope {
+        ListenerScope::Metrics => Timeouts::before_authentication(&options),
+        _ => Timeouts::AUTHENTICATED,
     };
     let info = Rc::new(info);
     let grown_buffers = GrownBuffers::new(&cx, &info);
@@ -99,7 +121,7 @@ pub(crate) async fn serve_gateway(
         }
     });
     let socket = (socket, Some(grown_buffers));
-    serve(socket, service, &options, revoked, idle_timeout, stop).await?;
+    serve(socket, service, &options, revoked, timeouts, stop).await?;
 
     if let Some(after_http) = upgrade.take() {
         tokio::select! {
@@ -140,7 +162,7 @@ pub(crate) async fn serve_router(
         service,
         options,
         identity.wait_revoked(),
-        SHORT_IDLE_TIMEOUT,
+        Timeouts::before_authentication(options),
         stop,
     )
     .await
@@ -156,7 +178,7 @@ async fn serve<S, B>(
     service: S,
     options: &ServerOptions,
     revoked: impl Future,
-    idle_timeout: Duration,
+    timeouts: Timeouts,
     mut stop: ShutdownSignal,
 ) -> io::Result<()>
 where
@@ -212,7 +234,7 @@ where
         _ = revoked => return Ok(()),
         served = connection.as_mut() => served,
         error = out_of_memory => return Err(error),
-        () = phase.timed_out(options.header_timeout, idle_timeout) => return Err(io::ErrorKind::TimedOut.into()),
+        () = phase.timed_out(timeouts) => return Err(io::ErrorKind::TimedOut.into()),
         () = stop.wait() => {
             connection.as_mut().graceful_shutdown();
             let drained = timeout(options.drain_timeout, connection).await;
@@ -295,12 +317,12 @@ impl PhaseTracker {
     }
 
     /// Returns once a phase has lasted too long.
-    async fn timed_out(&self, header_timeout: Duration, idle_timeout: Duration) {
+    async fn timed_out(&self, timeouts: Timeouts) {
         let mut phases = self.phase.subscribe();
         loop {
             let limit = match *phases.borrow_and_update() {
-                Phase::Idle => idle_timeout,
-                Phase::Head(_) => header_timeout,
+                Phase::Idle => timeouts.idle,
+                Phase::Head(_) => timeouts.head,
                 Phase::Busy => Duration::MAX,
             };
             if timeout(limit, phases.changed()).await.is_err() {

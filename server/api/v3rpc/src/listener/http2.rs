@@ -114,6 +114,7 @@ where
 {
     let calls = OpenCalls::default();
     info.calls = calls.executor().clone();
+    info.is_multiplexed = true;
     let (scope, identity) = (info.scope, info.identity.clone());
     let info = Rc::new(info);
     let grown_buffers = GrownBuffers::new(&cx, &info);
@@ -144,8 +145,6 @@ where
         peak_calls: 0,
         grown_buffers,
         is_too_large: false,
-        header_block_timeout: options.header_timeout,
-        header_block_timer: None,
         keepalive: Keepalive::new(options),
         read_check,
         io_pause: None,
@@ -255,9 +254,6 @@ struct Driver<'a, S, C> {
     grown_buffers: GrownBuffers,
     /// True once the client has had no room for what h2 keeps.
     is_too_large: bool,
-    header_block_timeout: Duration,
-    /// Runs while the peer is in the middle of a header block.
-    header_block_timer: Option<Pin<Box<Sleep>>>,
     keepalive: Keepalive,
     read_check: ReadCheck,
     /// Pause after a long pass.
@@ -385,8 +381,11 @@ where
         }
 
         self.is_too_large = self.grown_buffers.cover(self.grown_bytes()).is_err();
-        if is_dead || self.poll_header_block(task).is_ready() {
+        if is_dead {
             Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
+        } else if self.is_too_large && self.socket.header_blocks().expects_continuation {
+            // The client has no memory for the rest of its headers.
+            Poll::Ready(Err(io::ErrorKind::OutOfMemory.into()))
         } else {
             Poll::Pending
         }
@@ -404,24 +403,6 @@ where
         };
 
         ended_calls * ENDED_CALL_BYTES + headers.peak_bytes * BYTES_PER_HEADER_BYTE + decoded_bytes
-    }
-
-    /// Ready if a header block does not end in time, or its client has no memory to wait with it.
-    fn poll_header_block(&mut self, task: &mut Context<'_>) -> Poll<()> {
-        if !self.socket.in_header_block() {
-            self.header_block_timer = None;
-            return Poll::Pending;
-        }
-
-        if self.is_too_large && self.socket.header_blocks().expects_continuation {
-            return Poll::Ready(());
-        }
-
-        let timeout = self.header_block_timeout;
-        let timer = self
-            .header_block_timer
-            .get_or_insert_with(|| Box::pin(sleep(timeout)));
-        timer.as_mut().poll(task)
     }
 }
 

@@ -1,5 +1,7 @@
 //! `Maintenance.Snapshot`: the file in chunks, followed by its checksum. As in etcd, responses have no header.
 
+use std::sync::Arc;
+
 use kvorum_core::etcd_version::STORAGE_VERSION;
 use kvorum_member::MemberHandle;
 use kvorum_proto::AuditOperation;
@@ -26,11 +28,11 @@ pub(crate) async fn snapshot(
     let SnapshotRequest {} = out.receive_single(messages).await?;
     let permit = limiter.acquire_step().await;
     let caller = credentials.identify(handle).await?;
-
-    // The member creates only a few snapshots concurrently; no client may use all of them.
-    let _snapshot_permit = limiter.acquire_snapshot()?;
-    let mut stream = handle.maintenance().snapshot(&caller.auth_info).await?;
     drop(permit);
+
+    let connection = Some(Arc::clone(&out.info.progress));
+    let maintenance = handle.maintenance();
+    let mut stream = maintenance.snapshot(&caller.auth_info, connection).await?;
 
     let cert_user = Some(&*origin.user).filter(|user| !user.is_empty());
     let description = (AuditOperation::SnapshotDownloaded, "");

@@ -17,6 +17,7 @@ use tokio::{
 
 use crate::{
     client::{Client, framed},
+    streams::{WATCH, create},
     test_server::{TestServer, TestServerOptions, start_with_long_drain},
 };
 
@@ -250,6 +251,62 @@ async fn stalled_connection_is_closed_when_another_waits_for_its_memory() {
         stall("/v3/kv/range", json.clone(), 2),
         stall(PUT, upload, 3),
     );
+}
+
+/// Their buffers take the room of a request, which must neither fail nor wait forever.
+#[tokio::test]
+#[ignore = "slow tier: long"]
+async fn stalled_watchers_give_way_to_a_large_request() {
+    let server = TestServer::start(TestServerOptions {
+        pool_bytes: 12 << 20,
+        buffer_bytes: 0,
+        ..TestServerOptions::default()
+    })
+    .await;
+    let writer = Client::connect(&server).await;
+    let stalled = connect_with_window(&server, 0).await;
+    let mut watches = Vec::new();
+    for _ in 0..20 {
+        watches.push(open(&stalled, WATCH, framed(&create("w", 1)), false).await);
+    }
+    for _ in 0..100 {
+        let put = PutRequest::new("w", vec![7; 30_000]);
+        writer
+            .unary::<PutResponse>(PUT, &put)
+            .await
+            .expect("stored");
+    }
+
+    let handle = server.handle();
+    let usage = handle.memory().usage();
+    let free_bytes = usage.capacity_bytes - usage.stored_bytes - usage.standing_bytes;
+    let bytes = free_bytes / 8 * 7 - 100_000;
+    let client = handle.memory().client();
+    assert!(client.clone().try_reserve_exact(bytes).is_none());
+    client.reserve_exact(bytes).await.expect("they give way");
+
+    let (response, _requests) = watches.remove(0);
+    assert!(read(response).await.expect_err("it is closed").is_io());
+}
+
+/// Those that wait for memory must leave the connection's window to those that have it.
+#[tokio::test]
+#[ignore = "slow tier"]
+async fn json_uploads_on_one_connection_do_not_deadlock() {
+    let (server, _) = start_small(&[], 0).await;
+    let sender = connect_with_window(&server, 1 << 20).await;
+    let value = "A".repeat(100_000);
+    let json = Bytes::from(format!(r#"{{"key":"aw==","value":"{value}","lease":"1"}}"#));
+
+    let mut responses = Vec::new();
+    for _ in 0..400 {
+        responses.push(send(&sender, "/v3/kv/put", json.clone()).await);
+    }
+
+    // The lease does not exist. So those that were executed get 404, and those beyond the line's length 503.
+    let responses = try_join_all(responses).await.expect("none is reset");
+    let executed = responses.iter().filter(|response| response.status() == 404);
+    assert!(executed.count() >= 224);
 }
 
 #[tokio::test]

@@ -4,7 +4,6 @@ use std::{
     io::{self, Read},
     net::SocketAddr,
     sync::Arc,
-    time::Duration,
 };
 
 use kvorum_proto::etcdserverpb::RangeResponse;
@@ -284,22 +283,6 @@ async fn resets_connection_with_wrong_transport() {
         socket.write_all(first).await.expect("open");
         let error = socket.read(&mut [0]).await.expect_err("reset");
         assert_eq!(error.kind(), io::ErrorKind::ConnectionReset);
-    }
-}
-
-#[tokio::test]
-async fn closes_stalled_connections() {
-    let options = TestServerOptions {
-        header_timeout: Duration::from_millis(50),
-        ..TestServerOptions::default()
-    };
-    let server = TestServer::start(options).await;
-    for sent in [&b"PRI * HT"[..], b"GET / HTTP/1.1\r\nhost"] {
-        let mut socket = TcpStream::connect(server.address).await.expect("listening");
-        socket.write_all(sent).await.expect("open");
-        let mut rest = Vec::new();
-        // The connection may be closed or reset.
-        let _ = socket.read_to_end(&mut rest).await;
     }
 }
 

@@ -136,18 +136,13 @@ async fn assert_others_served(server: &TestServer) {
 async fn connection_setup_steps_time_out() {
     let server = start_with_short_timeouts().await;
     let long_timeout_server = start_with_timeouts(LONG).await;
-    let head = frame(HEADERS, 0, 1, &block());
-    let greeting = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
     let mut slow = Vec::new();
     let mut long_lived = Vec::new();
 
     for bytes in [
-        &b""[..],                               // TCP
-        b"\x16\x03\x01\x02\x00\x01\x00\x01",    // TLS
-        b"GET /version HTTP/1.1\r\nhost: x\r",  // the head of an HTTP/1 request
-        b"PRI * HTTP/2.0\r\n\r\nSM\r\n",        // HTTP/2's preface
-        &[&greeting[..], &head].concat(),       // a header block that continues in another frame
-        &[&greeting[..], &head[..20]].concat(), // a frame of a header block
+        &b""[..],                            // TCP
+        b"\x16\x03\x01\x02\x00\x01\x00\x01", // TLS
+        b"PRI * HTTP/2.0\r\n\r\nSM\r\n",     // HTTP/2's preface
     ] {
         for (server, sockets) in [
             (&long_timeout_server, &mut long_lived),
@@ -169,6 +164,32 @@ async fn connection_setup_steps_time_out() {
             is_open(&mut socket).await,
             "the timeout of step {step} is fixed or too long"
         );
+    }
+}
+
+/// A link can pause anywhere in a request. Only a connection that may not yet send requests has a timeout.
+#[tokio::test]
+async fn pause_within_headers_ends_no_connection() {
+    let server = start_with_short_timeouts().await;
+    let greeting = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
+    let complete = frame(HEADERS, END_HEADERS, 1, &block());
+    let mut paused = Vec::new();
+
+    for bytes in [
+        &b"GET /version HTTP/1.1\r\nhost: x\r"[..],
+        &[&greeting[..], &frame(HEADERS, 0, 1, &block())].concat(),
+        &[&greeting[..], &complete[..20]].concat(),
+    ] {
+        let mut socket = connect_tcp(&server).await;
+        socket.write_all(bytes).await.expect("open");
+        paused.push(socket);
+    }
+
+    // The timeout has passed for all of them once it has ended a later connection.
+    assert_others_served(&server).await;
+    read_to_end(&mut connect_tcp(&server).await).await;
+    for (kind, mut socket) in paused.into_iter().enumerate() {
+        assert!(is_open(&mut socket).await, "connection {kind}");
     }
 }
 

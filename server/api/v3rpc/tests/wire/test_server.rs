@@ -27,6 +27,8 @@ pub(crate) struct TestServerOptions {
     pub(crate) keepalive: Duration,
     /// Size of the memory pool.
     pub(crate) pool_bytes: usize,
+    /// Memory for each kind of buffers outside the pool.
+    pub(crate) buffer_bytes: usize,
 }
 
 impl Default for TestServerOptions {
@@ -41,6 +43,7 @@ impl Default for TestServerOptions {
             drain_timeout: Duration::from_millis(100),
             keepalive: Duration::from_secs(3600),
             pool_bytes: 256 << 20,
+            buffer_bytes: 32 << 20,
         }
     }
 }
@@ -93,6 +96,7 @@ impl TestServer {
             data_dir: directory.path().to_owned(),
             log_segment_bytes: 1 << 20,
             pool_bytes: test_options.pool_bytes,
+            buffer_bytes: test_options.buffer_bytes,
             ..Default::default()
         };
 

@@ -17,7 +17,7 @@ pub(super) const fn cancel_reason(error: Error) -> &'static str {
             "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"
         }
         Error::TooManyWatchers => {
-            "rpc error: code = ResourceExhausted desc = kvorum: too many watchers for the member's memory-limit"
+            "rpc error: code = ResourceExhausted desc = kvorum: too many watchers for the member's memory-limit: cancel unused watchers, or raise it"
         }
         _ => "rpc error: code = PermissionDenied desc = etcdserver: permission denied",
     }

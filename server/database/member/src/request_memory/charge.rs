@@ -173,6 +173,10 @@ impl RequestMemory {
         self.0.measured_bytes.load(Relaxed)
     }
 
+    pub(super) fn connection(&self) -> Option<Arc<ConnectionProgress>> {
+        self.0.client.progress().cloned()
+    }
+
     pub(super) fn ceiling_bytes(&self) -> usize {
         let bytes = self.0.client.reserve().ceiling_bytes();
         bytes - bytes % STEP_BYTES

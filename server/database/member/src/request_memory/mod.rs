@@ -12,7 +12,11 @@
 
 mod charge;
 
+use std::sync::Arc;
+
 use kvorum_core::Error;
+
+use crate::state::memory::progress::ConnectionProgress;
 
 pub use charge::{RequestAccount, RequestMemory};
 
@@ -20,6 +24,12 @@ pub use charge::{RequestAccount, RequestMemory};
 #[must_use]
 pub fn current() -> Option<RequestMemory> {
     charge::current()
+}
+
+/// Returns the connection on which the request has arrived.
+#[must_use]
+pub fn connection() -> Option<Arc<ConnectionProgress>> {
+    charge::current()?.connection()
 }
 
 /// Charges what the request has allocated so far, without waiting.

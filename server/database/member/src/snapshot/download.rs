@@ -19,7 +19,7 @@ use kvorum_etcd_files::bbolt::{
     ConfState, DIGEST_BYTES, EtcdSnapshotWriter, Sha256Hasher, SnapshotTables,
 };
 use kvorum_storage::{DataDir, DiskFile, RealDisk, StateView, StorageError, temp_file};
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 
 use crate::handle::MaintenanceHandle;
 use crate::runtime::free_space::DiskSpace;
@@ -28,7 +28,8 @@ use crate::snapshot::latest::{LatestVersions, Selected};
 use crate::snapshot::site_state::{envelope_row, native_rows};
 use crate::state::MemberState;
 use crate::state::inputs::StoreInput;
-use crate::state::store::SNAPSHOTS_MAX;
+use crate::state::memory::permits::{BlockedByOwnRequests, Permit};
+use crate::state::memory::progress::ConnectionProgress;
 use crate::state::store::recovery::state_machine_options;
 
 /// Bytes of the file in one message, as in etcd.
@@ -50,11 +51,9 @@ pub enum SnapshotError {
     /// Rejected like any other request.
     #[error(transparent)]
     Rejected(#[from] Error),
-    /// Too many snapshots are in progress.
-    #[error(
-        "too many snapshots in progress (limit {SNAPSHOTS_MAX}, because each needs disk space); wait for one to finish"
-    )]
-    TooMany,
+    /// The downloads that it waits for are those of its own connection.
+    #[error(transparent)]
+    Blocked(#[from] BlockedByOwnRequests),
     /// The disk does not have enough space.
     #[error(
         "the disk of {dir} has no space for a snapshot: it needs about {needed_mib} MiB, {reserve_mib} MiB are \
@@ -153,21 +152,28 @@ impl MaintenanceHandle<'_> {
             .fits_temp_file(estimate(shared, Content::Latest { deleted_after: 0 }))
     }
 
-    /// Starts a snapshot with everything acknowledged before this call.
+    /// Starts a snapshot with everything acknowledged before this call, once it is the turn of its `connection`.
     ///
     /// # Errors
-    /// Returns an error if the caller lacks the root role, the member is stopping, too many snapshots are in progress,
-    /// the disk is too full, or the latest writes are not flushed in time.
-    pub async fn snapshot(self, caller: &AuthInfo) -> Result<SnapshotStream, SnapshotError> {
-        self.handle
-            .authorize(caller, &[RequiredPermission::RootRole])?;
+    /// Returns an error if the caller lacks the root role, the member is stopping, the disk is too full, or the
+    /// latest writes are not flushed in time.
+    pub async fn snapshot(
+        self,
+        caller: &AuthInfo,
+        connection: Option<Arc<ConnectionProgress>>,
+    ) -> Result<SnapshotStream, SnapshotError> {
+        let authorize = || (self.handle).authorize(caller, &[RequiredPermission::RootRole]);
+        authorize()?;
+        let permit = self.handle.shared.downloads.acquire(connection).await?;
+        // The wait may have been long.
+        authorize()?;
 
         self.wait_for_envelope().await;
-        self.start_snapshot(Content::History).await
+        self.start_snapshot(Content::History, Some(permit)).await
     }
 
     /// Starts a snapshot for a backup, which is compacted at its own revision. Of the history, it has only the names of
-    /// the keys that were deleted after the revision `deleted_after`.
+    /// the keys that were deleted after the revision `deleted_after`. It waits for no download.
     ///
     /// # Errors
     /// Returns the errors of [`snapshot`](Self::snapshot). The stream fails with `Compacted` if a compaction overtakes it.
@@ -175,19 +181,20 @@ impl MaintenanceHandle<'_> {
         self,
         deleted_after: i64,
     ) -> Result<SnapshotStream, SnapshotError> {
-        self.start_snapshot(Content::Latest { deleted_after }).await
+        self.start_snapshot(Content::Latest { deleted_after }, None)
+            .await
     }
 
-    async fn start_snapshot(self, content: Content) -> Result<SnapshotStream, SnapshotError> {
+    async fn start_snapshot(
+        self,
+        content: Content,
+        permit: Option<Permit>,
+    ) -> Result<SnapshotStream, SnapshotError> {
         let shared = self.handle.shared.clone();
         if shared.is_stopping() {
             return Err(Error::Stopped.into());
         }
 
-        let permit = shared
-            .store
-            .try_begin_download()
-            .ok_or(SnapshotError::TooMany)?;
         check_space(&shared.options.data_dir, estimate(&shared, content))?;
         flushed(&shared).await?;
 
@@ -250,7 +257,7 @@ pub(crate) fn check_space(dir: &Path, needed: u64) -> Result<(), SnapshotError> 
 type Sender = mpsc::Sender<Result<SnapshotChunk, SnapshotError>>;
 
 /// Creates and sends a snapshot, on its own thread.
-fn run(shared: Arc<MemberState>, content: Content, sender: &Sender, permit: OwnedSemaphorePermit) {
+fn run(shared: Arc<MemberState>, content: Content, sender: &Sender, permit: Option<Permit>) {
     let start = Instant::now();
     let written = write_temp_file(&shared, content, sender);
     let seconds = shared.telemetry.metrics().disk.snapshot.clone();

@@ -56,6 +56,7 @@ use io_threads::IoThreads;
 use keys::MemberKeys;
 use log::SharedLog;
 use memory::capacity_check::MemberMemory;
+use memory::permits::Permits;
 use planned_removal::PlannedRemoval;
 use published::PublishedStatus;
 use replicated::ReplicatedState;
@@ -63,6 +64,9 @@ use request_queue::RequestQueue;
 use run_state::RunState;
 use settings::SettingsState;
 use store::SharedStore;
+
+/// Number of snapshots that are sent to clients at once. Each needs as much disk space as the state.
+const DOWNLOADS_MAX: usize = 4;
 
 /// The parts of a running member.
 #[derive(Debug)]
@@ -84,6 +88,7 @@ pub(crate) struct MemberState {
     pub(crate) memory: MemberMemory,
     pub(crate) shares: shares::Shares,
     pub(crate) turns: turns::Turns,
+    pub(crate) downloads: Permits,
 
     pub(crate) published: PublishedStatus,
     pub(crate) writes: write_attempts::WriteAttempts,
@@ -132,6 +137,7 @@ impl MemberState {
             memory: MemberMemory::new(member_id, &options, &recovered.store),
             shares: shares::Shares::default(),
             turns: turns::Turns::default(),
+            downloads: Permits::new(DOWNLOADS_MAX),
             store: recovered.store,
             log: SharedLog::new(recovered.log),
             disk: DiskGate::default(),

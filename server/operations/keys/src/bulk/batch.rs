@@ -130,7 +130,6 @@ impl<'a> Batch<'a> {
         let size: TxnSize = steps.iter().map(Step::size).sum();
         request_memory::reserve_ahead(2 * size.bytes as usize).await?;
 
-        self.permit.record_write();
         let txn = request_memory::unmeasured(async {
             let changes = steps.iter().flat_map(Step::changes).cloned().collect();
             store.change(&requester.actor, changes).await

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use super::step::Step;
 use crate::store::KeyStore;
-use crate::store::bulk_status::{Operation, listed_bytes};
+use crate::store::bulk_status::{LinePermit, Operation, listed_bytes};
 use crate::text::{quote, shortened};
 
 /// Longest prefix that is recorded for undo, in bytes. Limited because every member keeps the audit log in memory.
@@ -41,6 +41,7 @@ pub(crate) struct BulkPermit {
     pub(super) store: KeyStore,
     pub(super) requester: Requester,
     operation: Arc<Mutex<Operation>>,
+    _line_permit: Option<LinePermit>,
 }
 
 impl BulkPermit {
@@ -76,13 +77,12 @@ impl BulkPermit {
             written_revisions: Vec::new(),
             plan: None,
         };
-        let operation = store
+        let (operation, line_permit) = store
             .bulk
             .start(Operation {
                 change,
                 author: requester.actor.name.clone(),
                 is_stopping: false,
-                has_written: false,
                 changed: Vec::new(),
             })
             .await?;
@@ -91,16 +91,13 @@ impl BulkPermit {
             store: store.clone(),
             requester,
             operation,
+            _line_permit: line_permit,
         })
     }
 
     /// Returns the user who started the operation.
     pub(crate) const fn actor(&self) -> &Actor {
         &self.requester.actor
-    }
-
-    pub(super) fn record_write(&self) {
-        self.operation.lock().has_written = true;
     }
 
     /// Returns the operation's status.

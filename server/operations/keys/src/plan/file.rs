@@ -12,7 +12,7 @@ use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use sha2::{Digest as _, Sha256};
 
-use super::upload::Upload;
+use super::upload::{STOP_CHECK_INTERVAL, Upload};
 use crate::bulk::BulkPermit;
 use crate::text::quote;
 use crate::values::masking::record_disclosure;
@@ -273,10 +273,15 @@ impl<'a> KeyFile<'a> {
 
     /// Appends the next chunk to the buffer. Returns `false` at the end of the file, or if a stop was requested.
     async fn receive(&mut self) -> Result<bool, AdminError> {
-        if !self.permit.should_continue()? {
-            return Ok(false);
-        }
-        let Some(chunk) = self.upload.next().await? else {
+        let next = loop {
+            if !self.permit.should_continue()? {
+                return Ok(false);
+            }
+            if let Ok(next) = tokio::time::timeout(STOP_CHECK_INTERVAL, self.upload.next()).await {
+                break next?;
+            }
+        };
+        let Some(chunk) = next else {
             return Ok(false);
         };
 

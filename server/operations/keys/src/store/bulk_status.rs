@@ -7,15 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_admin_api::{BulkChange, BulkChangeKind, BulkChangeState, ByteString};
-use kvorum_member::AdminError;
+use kvorum_member::{AdminError, Permit, Permits, request_memory};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 /// Longest wait for the operations ahead. It is shorter than a client's timeout for any request.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(45);
 const WAIT_INTERVAL: Duration = Duration::from_millis(10);
-/// Time for which an operation waits before it displaces an upload that has written nothing, and may have stalled.
-const DISPLACE_AFTER: Duration = Duration::from_secs(20);
 /// Number of a user's operations whose results are kept, because the next may start before a client has polled for its own.
 const RECENT_MAX: usize = 16;
 /// Total length of the keys that the results of all users list, in bytes. They outlive their requests, so
@@ -32,8 +30,8 @@ pub(crate) fn listed_bytes(keys: &[ByteString]) -> usize {
 pub(crate) struct BulkChanges {
     /// Newest first. Of each user's operations, only the first may be writing.
     recent: Mutex<VecDeque<Arc<Mutex<Operation>>>>,
-    /// A fair lock for each waiting user, held by its next operation.
-    lines: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
+    /// One permit for each user whose operations wait or upload.
+    lines: Mutex<HashMap<String, Arc<Permits>>>,
 }
 
 #[derive(Debug)]
@@ -42,22 +40,14 @@ pub(crate) struct Operation {
     /// User who started the operation.
     pub(crate) author: String,
     pub(crate) is_stopping: bool,
-    /// True once it has submitted a transaction.
-    pub(crate) has_written: bool,
     /// The first few changed keys, for the audit log.
     pub(crate) changed: Vec<String>,
 }
 
-impl Operation {
-    /// Returns `true` if the same user's next operation must wait longer than it has.
-    fn blocks_after(&self, waited: Duration) -> bool {
-        let is_upload = matches!(
-            self.change.kind,
-            BulkChangeKind::Compare | BulkChangeKind::Import
-        );
-        let is_displaced = is_upload && !self.has_written && waited >= DISPLACE_AFTER;
-        self.change.state == BulkChangeState::Running && !is_displaced
-    }
+/// The place of an operation in its user's line. An upload keeps it, so that its connection gives way to the user's next operation if it stalls.
+pub(crate) struct LinePermit {
+    _permit: Permit,
+    _line: Arc<Permits>,
 }
 
 impl BulkChanges {
@@ -80,40 +70,45 @@ impl BulkChanges {
     pub(crate) async fn start(
         &self,
         operation: Operation,
-    ) -> Result<Arc<Mutex<Operation>>, AdminError> {
+    ) -> Result<(Arc<Mutex<Operation>>, Option<LinePermit>), AdminError> {
         let author = operation.author.clone();
-        let line = self.line(&author);
+        let is_upload = matches!(
+            operation.change.kind,
+            BulkChangeKind::Compare | BulkChangeKind::Import
+        );
         let operation = Arc::new(Mutex::new(operation));
-        let permit = async {
-            let _first = line.lock().await;
-            let since = Instant::now();
-            while !self.try_start(&operation, &author, since.elapsed()) {
+
+        let starting = async {
+            let line = self.line(&author);
+            let permit = line.acquire(request_memory::connection()).await.ok()?;
+            while !self.try_start(&operation, &author) {
                 sleep(WAIT_INTERVAL).await;
             }
+            Some(LinePermit {
+                _permit: permit,
+                _line: line,
+            })
         };
 
         let message =
             "another bulk operation of this user is in progress; wait for it to finish, or stop it";
-        timeout(WAIT_TIMEOUT, permit)
-            .await
-            .map_err(|_| AdminError::conflict(message))?;
-        Ok(operation)
+        let line_permit = timeout(WAIT_TIMEOUT, starting).await.ok().flatten();
+        let line_permit = line_permit.ok_or_else(|| AdminError::conflict(message))?;
+        Ok((operation, is_upload.then_some(line_permit)))
     }
 
-    fn line(&self, user: &str) -> Arc<tokio::sync::Mutex<()>> {
+    fn line(&self, user: &str) -> Arc<Permits> {
         let mut lines = self.lines.lock();
         lines.retain(|_, line| Arc::strong_count(line) > 1);
-        Arc::clone(lines.entry(user.to_owned()).or_default())
+        let line = lines.entry(user.to_owned());
+        Arc::clone(line.or_insert_with(|| Arc::new(Permits::new(1))))
     }
 
-    fn try_start(&self, operation: &Arc<Mutex<Operation>>, author: &str, waited: Duration) -> bool {
+    fn try_start(&self, operation: &Arc<Mutex<Operation>>, author: &str) -> bool {
         let mut recent = self.recent.lock();
-        if let Some(previous) = recent.iter().find(|other| other.lock().author == author) {
-            let mut previous = previous.lock();
-            if previous.blocks_after(waited) {
-                return false;
-            }
-            previous.is_stopping = true;
+        let previous = recent.iter().find(|other| other.lock().author == author);
+        if previous.is_some_and(|other| other.lock().change.state == BulkChangeState::Running) {
+            return false;
         }
 
         if let Some(latest) = recent.front() {

@@ -64,7 +64,9 @@ pub(super) async fn handle(
         response,
     };
 
-    let mut json_body = JsonBody::new(body, cx.options.message_bytes_max(), &info.memory);
+    let shared_window = info.is_multiplexed.then(|| Arc::clone(&info.limiter));
+    let bytes_max = cx.options.message_bytes_max();
+    let mut json_body = JsonBody::new(body, bytes_max, &info.memory, shared_window);
     let handling = async {
         let requests = if rpc.client_streaming {
             requests(request, json_body)

@@ -123,7 +123,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn read_may_be_retried_if_only_buffers_are_in_its_way() {
         let pool = MemoryPool::new(32 * MIB, 0, Duration::from_secs(60), drop);
         let list = |mib| read_in_passes(pool.client().reserve(), mib);

@@ -185,8 +185,16 @@ impl Demand for MemoryPool {
         self.state.lock().ledger.is_awaited(connection)
     }
 
+    fn awaits_buffers(&self, connection: ConnectionId) -> bool {
+        self.state.lock().ledger.awaits_buffers(connection)
+    }
+
     fn buffer_waits(&self) -> u64 {
         self.buffer_waits.load(Ordering::Relaxed)
+    }
+
+    fn record_movement(&self, connection: ConnectionId) {
+        self.state.lock().ledger.record_movement(connection);
     }
 }
 
@@ -216,6 +224,9 @@ impl MemoryClient {
         progress
             .pool
             .get_or_init(|| Arc::<MemoryPool>::clone(&self.pool));
+        progress
+            .stream_buffers
+            .get_or_init(|| Arc::clone(&self.stream_buffers));
 
         Arc::new(Self {
             pool: Arc::clone(&self.pool),
@@ -228,7 +239,7 @@ impl MemoryClient {
         })
     }
 
-    fn progress(&self) -> Option<&Arc<ConnectionProgress>> {
+    pub(crate) fn progress(&self) -> Option<&Arc<ConnectionProgress>> {
         self.connection.as_ref().map(|(progress, _)| progress)
     }
 
@@ -450,8 +461,8 @@ impl MemoryReservation {
     ///
     /// # Errors
     /// Returns `ResponseTooLarge` if the size would not be granted even without other requests and buffers. Returns
-    /// `MemoryLimit` if buffers or new long-lived memory have taken its room, if neither the queue nor a message of its
-    /// own connection advances, or if an earlier request needs the memory that this one already holds.
+    /// `MemoryLimit` if new long-lived memory has taken its room, if neither the line nor a message that it waits for
+    /// advances, or if an earlier request needs the memory that this one already holds.
     pub async fn grow(&mut self, bytes: usize) -> Result<(), Error> {
         if self.try_grow(bytes) {
             return Ok(());
@@ -482,22 +493,19 @@ impl MemoryReservation {
         let client = &waiting.0.client;
         let steps = || {
             let own_parts = (client.progress()).map(|own| own.parts.load(Ordering::Relaxed));
-            (client.pool.state.lock().ledger.served_in_order(), own_parts)
+            let ledger = &client.pool.state.lock().ledger;
+            // The line's progress does not help a request that waits for buffers.
+            let fits_beside_buffers = total_bytes <= ledger.ceiling_bytes();
+            (fits_beside_buffers.then(|| ledger.steps()), own_parts)
         };
-        let outcome = loop {
+        loop {
             let steps_before = steps();
             match timeout(client.pool.timeout, &mut outcome).await {
-                Ok(Ok(outcome)) => break outcome,
+                Ok(Ok(outcome)) => break outcome?,
                 Err(_) if steps() != steps_before => {}
                 _ => return Err(Error::MemoryLimit),
             }
-        };
-
-        if outcome.is_err() && total_bytes > waiting.0.ceiling_bytes() {
-            // Buffers have taken its room, which a retry can get once they have given way.
-            client.record_buffer_wait();
         }
-        outcome?;
 
         waiting.0.bytes = total_bytes;
         Ok(())

@@ -1,8 +1,9 @@
 //! Progress of a connection, and the one rule for slow clients.
 //!
 //! A slow client is slowed down, not failed. Its connection is ended only if it moves less than 64 KiB in 5 s while the
-//! member waits for it, and another connection waits for memory that it holds.
+//! member waits for it, and another connection waits for something that it holds: memory, or a permit.
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -13,6 +14,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
+use kvorum_core::buffers::BufferAccount;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
@@ -24,11 +27,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// instead of the time, so that a pause of the member itself stalls no client.
 const STALL_CHECKS: u32 = 5;
 const STALL_BYTES: u64 = 64 * 1024;
+/// Size of a client's stream buffers from which it helps others if its stalled streams give way.
+const STREAM_BUFFER_BYTES_MIN: usize = 64 * 1024;
 
 /// Reason for which a connection was ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "client moved less than 64 KiB in 5 s while others waited for its memory: check its link, or raise memory-limit"
+    "client moved less than 64 KiB in 5 s while others waited for it: check its link, or raise memory-limit"
 )]
 pub struct Stalled;
 
@@ -37,8 +42,37 @@ pub(super) trait Demand: std::fmt::Debug + Send + Sync {
     /// Returns `true` if a request of another connection waits for memory that this one has reserved.
     fn is_awaited(&self, connection: ConnectionId) -> bool;
 
+    /// Returns `true` if a request of another connection is in line until buffers have drained.
+    fn awaits_buffers(&self, connection: ConnectionId) -> bool;
+
     /// Returns the number of times that any call has lacked buffers.
     fn buffer_waits(&self) -> u64;
+
+    /// Records that a large message of this connection has moved, so that the requests that wait for it keep waiting.
+    fn record_movement(&self, connection: ConnectionId);
+}
+
+/// The connections that wait for a kind of permit, each with its number of requests.
+#[derive(Debug, Default)]
+pub(super) struct Waiters(Mutex<BTreeMap<ConnectionId, usize>>);
+
+impl Waiters {
+    pub(super) fn add(&self, connection: ConnectionId) {
+        *self.0.lock().entry(connection).or_default() += 1;
+    }
+
+    pub(super) fn remove(&self, connection: ConnectionId) {
+        let mut waiters = self.0.lock();
+        let count = waiters.get_mut(&connection).expect("it was added");
+        *count -= 1;
+        if *count == 0 {
+            waiters.remove(&connection);
+        }
+    }
+
+    fn has_other_than(&self, connection: ConnectionId) -> bool {
+        self.0.lock().keys().any(|waiting| *waiting != connection)
+    }
 }
 
 /// What one connection moves, and whether the member is waiting for it.
@@ -51,13 +85,37 @@ pub struct ConnectionProgress {
     pub(super) buffer_waits: AtomicU64,
     /// Number of parts of large messages that it has transferred.
     pub(super) parts: AtomicU64,
+    /// For each permit that it holds, those who wait for one.
+    pub(super) permits: Mutex<Vec<Arc<Waiters>>>,
+    /// The account for the streams of its client.
+    pub(super) stream_buffers: OnceLock<Arc<BufferAccount>>,
     moved_bytes: AtomicU64,
-    transfers: AtomicUsize,
-    /// Number of times that its last transfer has ended.
-    idle_count: AtomicU64,
+    messages: Transfers,
+    /// Responses of streams. They hold only buffers, so an unread watch stalls no request beside it.
+    streams: Transfers,
     /// True while [`Self::supervise`] is being polled, and will notice a new transfer by itself.
     is_polled: AtomicBool,
     supervisor: AtomicWaker,
+}
+
+/// The transfers of one kind.
+#[derive(Debug, Default)]
+struct Transfers {
+    open: AtomicUsize,
+    /// Number of times that the last one has ended.
+    idle_count: AtomicU64,
+}
+
+impl Transfers {
+    fn is_any_open(&self) -> bool {
+        self.open.load(SeqCst) > 0
+    }
+
+    fn end(&self) {
+        if self.open.fetch_sub(1, SeqCst) == 1 {
+            self.idle_count.fetch_add(1, Relaxed);
+        }
+    }
 }
 
 /// A message that waits for its client, to be sent or to be read. Ends on drop.
@@ -65,7 +123,7 @@ pub struct ConnectionProgress {
 pub struct Transfer(pub(super) Option<Arc<ConnectionProgress>>);
 
 impl Transfer {
-    /// Records that a part of the message has moved. Requests that wait behind it on its connection then keep waiting.
+    /// Records that a part of the message has moved. Requests that wait for its connection then keep waiting.
     pub fn advance(&self) {
         if let Some(progress) = &self.0 {
             progress.parts.fetch_add(1, Relaxed);
@@ -77,34 +135,67 @@ impl Transfer {
     pub fn suspend(mut self) {
         self.advance();
         if let Some(progress) = self.0.take() {
-            progress.transfers.fetch_sub(1, SeqCst);
+            progress.messages.open.fetch_sub(1, SeqCst);
         }
     }
 }
 
 impl Drop for Transfer {
     fn drop(&mut self) {
-        if let Some(progress) = &self.0
-            && progress.transfers.fetch_sub(1, SeqCst) == 1
-        {
-            progress.idle_count.fetch_add(1, Relaxed);
+        if let Some(progress) = &self.0 {
+            progress.messages.end();
         }
     }
 }
 
-/// State of a connection when it last made progress.
+/// Responses of a stream that wait for their client, while later ones fill its buffers. Ends on drop.
+#[derive(Debug)]
+pub struct StreamTransfer(Arc<ConnectionProgress>);
+
+impl Drop for StreamTransfer {
+    fn drop(&mut self) {
+        self.0.streams.end();
+    }
+}
+
+/// State of one kind of transfers when it last made progress.
 struct Mark {
     moved_bytes: u64,
     idle_count: u64,
+    checks_since: u32,
+}
+
+impl Mark {
+    fn new(transfers: &Transfers, moved_bytes: u64) -> Self {
+        Self {
+            moved_bytes,
+            idle_count: transfers.idle_count.load(Relaxed),
+            checks_since: 0,
+        }
+    }
+
+    /// Makes one check. Returns `true` if these transfers are stalled.
+    fn check(&mut self, transfers: &Transfers, moved_bytes: u64) -> bool {
+        let now = Self::new(transfers, moved_bytes);
+        let was_idle = !transfers.is_any_open() || now.idle_count != self.idle_count;
+        if was_idle || moved_bytes - self.moved_bytes >= STALL_BYTES {
+            *self = now;
+        } else {
+            self.checks_since += 1;
+        }
+        self.checks_since >= STALL_CHECKS
+    }
 }
 
 /// Checks of a connection that has transfers.
 struct Checks {
     timer: Pin<Box<Sleep>>,
-    mark: Mark,
-    since_mark: u32,
+    messages: Mark,
+    streams: Mark,
     /// Buffer waits of other connections at the previous check.
     other_waits: u64,
+    /// Parts that it had transferred at the previous check.
+    parts: u64,
 }
 
 impl ConnectionProgress {
@@ -118,9 +209,11 @@ impl ConnectionProgress {
             pool: OnceLock::new(),
             buffer_waits: AtomicU64::new(0),
             parts: AtomicU64::new(0),
+            permits: Mutex::default(),
             moved_bytes: AtomicU64::new(0),
-            transfers: AtomicUsize::new(0),
-            idle_count: AtomicU64::new(0),
+            stream_buffers: OnceLock::new(),
+            messages: Transfers::default(),
+            streams: Transfers::default(),
             is_polled: AtomicBool::new(false),
             supervisor: AtomicWaker::new(),
         })
@@ -135,10 +228,37 @@ impl ConnectionProgress {
     }
 
     pub(super) fn begin_transfer(self: &Arc<Self>) -> Transfer {
-        if self.transfers.fetch_add(1, SeqCst) == 0 && !self.is_polled.load(SeqCst) {
+        self.begin(&self.messages);
+        Transfer(Some(Arc::clone(self)))
+    }
+
+    /// Records that the member waits for the client to read the responses of a stream.
+    #[must_use]
+    pub fn begin_stream_transfer(self: &Arc<Self>) -> StreamTransfer {
+        self.begin(&self.streams);
+        StreamTransfer(Arc::clone(self))
+    }
+
+    fn begin(&self, transfers: &Transfers) {
+        if transfers.open.fetch_add(1, SeqCst) == 0 && !self.is_polled.load(SeqCst) {
             self.supervisor.wake();
         }
-        Transfer(Some(Arc::clone(self)))
+    }
+
+    /// Returns `true` while the member waits for its client to send or to read a message.
+    pub(super) fn has_transfers(&self) -> bool {
+        self.messages.is_any_open()
+    }
+
+    /// Returns `true` if a request of another connection is in line for a reservation or a permit that this one holds.
+    fn is_awaited(&self, pool: &dyn Demand) -> bool {
+        let is_wanted = |waiters: &Arc<Waiters>| waiters.has_other_than(self.id);
+        pool.is_awaited(self.id) || self.permits.lock().iter().any(is_wanted)
+    }
+
+    fn holds_stream_buffers(&self) -> bool {
+        let account = self.stream_buffers.get();
+        account.is_some_and(|account| account.held_bytes() >= STREAM_BUFFER_BYTES_MIN)
     }
 
     /// Runs the future that serves the connection. `holds_buffers` says whether its small calls are charged to its client.
@@ -179,38 +299,43 @@ impl ConnectionProgress {
             if let Some(checks) = checks {
                 ready!(checks.timer.as_mut().poll(task));
             }
-            let has_transfers = self.transfers.load(SeqCst) > 0;
+            let has_transfers = self.messages.is_any_open() || self.streams.is_any_open();
             let Some(pool) = self.pool.get().filter(|_| has_transfers) else {
                 *checks = None;
                 return Poll::Pending;
             };
 
-            let now = Mark {
-                moved_bytes: self.moved_bytes.load(Relaxed),
-                idle_count: self.idle_count.load(Relaxed),
-            };
+            let moved_bytes = self.moved_bytes.load(Relaxed);
+            let parts = self.parts.load(Relaxed);
             let own_waits = self.buffer_waits.load(Relaxed);
             let other_waits = pool.buffer_waits().saturating_sub(own_waits);
             let Some(checks) = checks else {
                 *checks = Some(Checks {
                     timer: Box::pin(sleep(CHECK_INTERVAL)),
-                    mark: now,
-                    since_mark: 0,
+                    messages: Mark::new(&self.messages, moved_bytes),
+                    streams: Mark::new(&self.streams, moved_bytes),
                     other_waits,
+                    parts,
                 });
                 continue;
             };
 
             checks.timer.as_mut().reset(Instant::now() + CHECK_INTERVAL);
-            checks.since_mark += 1;
+            if std::mem::replace(&mut checks.parts, parts) != parts {
+                pool.record_movement(self.id);
+            }
+
             let lacks_buffers =
                 std::mem::replace(&mut checks.other_waits, other_waits) < other_waits;
-            if now.idle_count != checks.mark.idle_count
-                || now.moved_bytes - checks.mark.moved_bytes >= STALL_BYTES
-            {
-                (checks.mark, checks.since_mark) = (now, 0);
-            } else if checks.since_mark >= STALL_CHECKS
-                && (lacks_buffers && holds_buffers() || pool.is_awaited(self.id))
+            let has_stalled_messages = checks.messages.check(&self.messages, moved_bytes);
+            let has_stalled_streams = checks.streams.check(&self.streams, moved_bytes);
+            let has_stalled_calls = has_stalled_messages && holds_buffers();
+            let has_stalled_buffers =
+                has_stalled_calls || has_stalled_streams && self.holds_stream_buffers();
+
+            if has_stalled_messages && self.is_awaited(&**pool)
+                || has_stalled_calls && lacks_buffers
+                || has_stalled_buffers && pool.awaits_buffers(self.id)
             {
                 return Poll::Ready(Stalled);
             }
@@ -366,11 +491,11 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn slow_connection_stays_while_another_waits() {
+    async fn slow_connection_stays_and_another_waits_for_it() {
         let slow = Connection::new();
         let waiting = slow.of_other_user();
         let outcomes = tokio::join!(biased; slow.send(17_000), waiting.list());
-        assert_eq!(outcomes, (Ok(()), Err(Error::MemoryLimit)));
+        assert_eq!(outcomes, (Ok(()), Ok(())));
     }
 
     #[tokio::test(start_paused = true)]
@@ -388,6 +513,7 @@ mod tests {
     async fn connection_that_waits_for_the_member_is_not_stalled() {
         let writing = Connection::new();
         let waiting = writing.of_other_user();
+        let _unread_watch = writing.progress.begin_stream_transfer();
         let serving = pin!(async {
             let _held = Arc::clone(&writing.memory).reserve_exact(6 * MIB).await;
             sleep(LONG).await;
@@ -395,6 +521,30 @@ mod tests {
 
         let supervised = writing.progress.supervise(serving, || true);
         assert_eq!(tokio::join!(biased; supervised, waiting.list()).0, Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_watcher_gives_way_to_a_request_that_its_buffers_leave_no_room() {
+        let stalled = Connection::new();
+        let other = stalled.of_other_user();
+        let watch = async |buffer_bytes| {
+            let serving = pin!(async {
+                let mut events = stalled.memory.stream_buffers().charge();
+                events.resize(buffer_bytes);
+                let _unsent = stalled.progress.begin_stream_transfer();
+                sleep(LONG).await;
+            });
+            let supervised = stalled.progress.supervise(serving, || false).await;
+            stalled.pool.refresh(0, 0);
+            supervised
+        };
+
+        let outcomes = tokio::join!(biased; watch(MIB), other.list());
+        assert_eq!(outcomes, (Ok(()), Ok(())));
+        let outcomes = tokio::join!(biased; watch(2 * MIB), other.list());
+        assert_eq!(outcomes, (Err(Stalled), Ok(())));
+        let outcomes = tokio::join!(biased; watch(2 * MIB), stalled.list());
+        assert_eq!(outcomes, (Ok(()), Err(Error::MemoryLimit)));
     }
 
     #[tokio::test(start_paused = true)]

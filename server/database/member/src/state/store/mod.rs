@@ -18,15 +18,12 @@ use kvorum_host::rw_lock::RwLock;
 use kvorum_storage::StateStore;
 use kvorum_types::Timestamp;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 
 use compactions::Compactions;
 use history::StoreHistory;
 use history_start::HistoryStart;
 use read_cache::ReadCache;
-
-/// Maximum number of snapshots in progress. Each needs as much disk space as the state.
-pub(crate) const SNAPSHOTS_MAX: usize = 4;
 
 /// The store, as all threads share it.
 #[derive(Debug)]
@@ -40,7 +37,6 @@ pub(crate) struct SharedStore {
     flushed: watch::Sender<u64>,
     /// Time at which a snapshot last replaced the state.
     replaced_at: Mutex<Option<Instant>>,
-    downloads: Arc<Semaphore>,
 }
 
 impl SharedStore {
@@ -54,7 +50,6 @@ impl SharedStore {
             history_start: Mutex::default(),
             flushed: watch::Sender::new(restored.applied.0),
             replaced_at: Mutex::default(),
-            downloads: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
         }
     }
 
@@ -128,11 +123,6 @@ impl SharedStore {
         self.replaced_at
             .lock()
             .is_some_and(|at| at.elapsed() < WINDOW)
-    }
-
-    /// Returns a permit to write a snapshot for a client, unless too many are in progress.
-    pub(crate) fn try_begin_download(&self) -> Option<OwnedSemaphorePermit> {
-        self.downloads.clone().try_acquire_owned().ok()
     }
 }
 

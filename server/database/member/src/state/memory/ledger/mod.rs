@@ -2,8 +2,8 @@
 //!
 //! Requests share the *room* that stored memory, standing memory and buffers leave. The rules for them are:
 //!
-//! 1. One client holds at most seven eighths of the room. A request that needs more is rejected: as too large if it did not
-//!    fit from the start, even without the buffers, and otherwise with an error that allows a retry.
+//! 1. One client holds at most seven eighths of the room. A request that needs more waits for the buffers to drain, and
+//!    holds up no other meanwhile. If it would not fit even without them, it is rejected.
 //! 2. Requests that do not fit wait in line, which is served in rounds, with one request of each client per round.
 //! 3. Later requests may overtake as long as they hold no more than an eighth of the room together. The request that they
 //!    overtake cannot need that eighth, so it is not starved.
@@ -71,6 +71,8 @@ struct Blocked {
     on_room: bool,
     /// These clients wait for their own requests, which does not concern the others.
     on_themselves: BTreeSet<ClientId>,
+    /// These connections have a request for which the buffers leave too little room.
+    on_buffers: BTreeSet<ConnectionId>,
 }
 
 impl Blocked {
@@ -126,8 +128,8 @@ pub(super) struct Ledger {
     /// Waiting requests by round.
     line: BTreeMap<(u64, ClaimId), Waiter>,
     blocked: Blocked,
-    /// Number of requests that have been served in order, after a wait.
-    served_in_order: u64,
+    /// Number of times that a request was served in order after a wait, or that a message which others wait for has moved.
+    steps: u64,
 }
 
 impl Ledger {
@@ -147,8 +149,13 @@ impl Ledger {
     }
 
     /// Returns a number that grows whenever the line advances. Requests that overtake do not count.
-    pub(super) const fn served_in_order(&self) -> u64 {
-        self.served_in_order
+    pub(super) const fn steps(&self) -> u64 {
+        self.steps
+    }
+
+    /// Records that a large message of this connection has moved.
+    pub(super) fn record_movement(&mut self, connection: ConnectionId) {
+        self.steps += u64::from(self.is_awaited(connection));
     }
 
     /// Returns the most that requests have held since the last call, in bytes.
@@ -200,9 +207,16 @@ impl Ledger {
                 let waits_for_itself = self.blocked.on_themselves.contains(&waiting);
                 waiting == client || self.blocked.on_room && !waits_for_itself
             };
-            let mut others = (self.line.keys()).filter(|(_, id)| id.connection != connection);
-            self.is_overdrawn() || others.any(|(_, id)| could_use(id.client))
+            let mut others = self.line.iter().filter(|((_, id), waiter)| {
+                id.connection != connection && waiter.total_bytes <= self.ceiling_bytes()
+            });
+            self.is_overdrawn() || others.any(|((_, id), _)| could_use(id.client))
         })
+    }
+
+    /// Returns `true` if a request of another connection waits for buffers to drain.
+    pub(super) fn awaits_buffers(&self, connection: ConnectionId) -> bool {
+        (self.blocked.on_buffers.iter()).any(|waiting| *waiting != connection)
     }
 
     /// Returns the number of requests in line.
@@ -374,6 +388,7 @@ impl Ledger {
         // For each client, the smallest amount that it has failed to get in this pass.
         let mut denied_bytes: BTreeMap<ClientId, usize> = BTreeMap::new();
         let ceiling_bytes = self.ceiling_bytes();
+        let mut awaiting_buffers = Vec::new();
 
         let line = std::mem::take(&mut self.line);
         for (&(_, id), waiter) in &line {
@@ -381,7 +396,11 @@ impl Ledger {
 
             // Rule 1.
             if total_bytes > ceiling_bytes {
-                outcomes.push((id, Err(Error::MemoryLimit)));
+                if total_bytes <= self.request_bytes_max() {
+                    awaiting_buffers.push((id, held_bytes));
+                } else {
+                    outcomes.push((id, Err(Error::MemoryLimit)));
+                }
                 continue;
             }
 
@@ -393,7 +412,7 @@ impl Ledger {
 
             // Rules 2 and 3.
             if self.try_hold(id, total_bytes) {
-                self.served_in_order += u64::from(!self.blocked.concerns(id.client));
+                self.steps += u64::from(!self.blocked.concerns(id.client));
                 outcomes.push((id, Ok(())));
                 continue;
             }
@@ -414,6 +433,17 @@ impl Ledger {
             let missing_bytes = total_bytes - held_bytes;
             *denied = missing_bytes.min(*denied);
             self.record_blocked(id.client, missing_bytes);
+        }
+
+        // Rule 4, for those that all others pass.
+        for (id, held_bytes) in awaiting_buffers {
+            let may_stay =
+                |first: &mut FirstInLine| first.add_follower(id.client, held_bytes, self);
+            if first.as_mut().is_none_or(may_stay) {
+                self.blocked.on_buffers.insert(id.connection);
+            } else {
+                outcomes.push((id, Err(Error::MemoryLimit)));
+            }
         }
 
         self.line = line;

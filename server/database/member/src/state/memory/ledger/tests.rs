@@ -199,6 +199,26 @@ fn running_request_grows_before_new_ones_start() {
 }
 
 #[test]
+fn request_waits_for_buffers_and_holds_up_no_other() {
+    let mut ledger = Ledger::new(CAPACITY, 0);
+    let [large, small] = [1, 2].map(|number| ClaimId {
+        number,
+        client: ClientId(number),
+        connection: ConnectionId(number),
+    });
+    ledger.set_buffers(CAPACITY / 2);
+    assert_eq!(ledger.enqueue(large, 5000), Ok(()));
+    assert_eq!(ledger.schedule(), []);
+
+    assert!(ledger.try_hold(small, 3000));
+    assert!(ledger.awaits_buffers(small.connection) && !ledger.awaits_buffers(large.connection));
+    assert!(!ledger.is_awaited(small.connection), "that would not help");
+
+    ledger.set_buffers(0);
+    assert_eq!(ledger.schedule(), [(large, Ok(()))]);
+}
+
+#[test]
 fn requests_give_way_to_stored_memory() {
     let mut ledger = Ledger::new(CAPACITY, 800);
     let [first, second] = [1, 2].map(|number| ClaimId {
