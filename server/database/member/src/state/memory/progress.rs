@@ -528,13 +528,13 @@ mod tests {
         let stalled = Connection::new();
         let other = stalled.of_other_user();
         let watch = async |buffer_bytes| {
-            let serving = pin!(async {
-                let mut events = stalled.memory.stream_buffers().charge();
-                events.resize(buffer_bytes);
-                let _unsent = stalled.progress.begin_stream_transfer();
-                sleep(LONG).await;
-            });
+            let mut events = stalled.memory.stream_buffers().charge();
+            events.resize(buffer_bytes);
+            let _unsent = stalled.progress.begin_stream_transfer();
+            let serving = pin!(sleep(LONG));
             let supervised = stalled.progress.supervise(serving, || false).await;
+
+            drop(events);
             stalled.pool.refresh(0, 0);
             supervised
         };
