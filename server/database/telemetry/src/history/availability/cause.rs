@@ -1,7 +1,7 @@
 //! Why the cluster was down. What members know about themselves comes before what they have seen of others, and a cause
 //! that fits only a short part of an outage is none.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_admin_api::availability::OutageCause;
 
@@ -34,6 +34,22 @@ pub(super) fn common_stop(witnesses: &[&Witness<'_>], (start, end): Period) -> O
         .flat_map(|witness| &witness.spans)
         .any(has_crashed);
     (last_stop < first_start).then_some(OutageCause::AllStopped { was_shutdown })
+}
+
+/// Returns the cause if a recovery has ended the outage. The voters that remain then missed at least as many others, whose
+/// records are gone with them.
+pub(super) fn lost_majority(witnesses: &[&Witness<'_>], period: Period) -> Option<OutageCause> {
+    let spans = witnesses.iter().flat_map(|witness| &witness.spans);
+    let missed = spans.filter_map(|span| match &span.gap.reason {
+        Reason::NoQuorum { unreachable } if span.overlap_ms(period) > 0 => Some(unreachable),
+        _ => None,
+    });
+    let is_gone = |name: &&String| witnesses.iter().all(|witness| witness.name != *name);
+    let gone = BTreeSet::from_iter(missed.flatten().filter(is_gone));
+
+    (gone.len() >= witnesses.len()).then(|| OutageCause::NoQuorum {
+        unreachable: gone.into_iter().cloned().collect(),
+    })
 }
 
 /// Returns the cause of a finished outage in which some member kept running.

@@ -138,7 +138,7 @@ fn ended(witnesses: &[&Witness<'_>], period: Period, testimony: &Testimony) -> (
         Some(cause) if witnesses.len() == testimony.voters => {
             pause.is_brief = false;
             pause.outage.is_upper_bound = !cause.is_shutdown();
-            cause
+            cause::lost_majority(witnesses, period).unwrap_or(cause)
         }
         Some(_) if testimony.records.len() < testimony.voters && age_ms < WITNESS_TIMEOUT_MS => {
             waits_for_witness = true;

@@ -151,6 +151,23 @@ fn cause_is_unknown_while_the_only_member_that_may_have_kept_running_is_away() {
 }
 
 #[test]
+fn recovery_of_one_member_does_not_turn_a_lost_quorum_into_a_shutdown() {
+    let mut site = Site::new();
+    site.kill(&[1, 2], 0);
+    site.shut_down(&[0]);
+    site.run(2);
+    site.start(&[0]);
+    site.run(25);
+    site.shut_down(&[0]);
+    site.run(2);
+
+    site.removed = 2;
+    site.resume(&[0]);
+    let outage = "Down for 30 s: no quorum, because b and c were unavailable";
+    assert_eq!(site.outages(), [outage]);
+}
+
+#[test]
 fn freeze_of_all_members_is_an_outage_although_the_leader_then_dies() {
     let mut site = Site::new();
     site.set_frozen(&ALL, true);

@@ -40,6 +40,8 @@ pub(super) struct Site {
     /// The replicated record.
     pub(super) recorded: Vec<Pause>,
     pub(super) disk_writes: usize,
+    /// Number of members at the end of the list that have been removed.
+    pub(super) removed: usize,
 }
 
 pub(super) fn at(seconds: u64) -> Timestamp {
@@ -172,7 +174,7 @@ impl Site {
             term: self.term,
             has_leader: self.leader.is_some(),
             is_leader: self.leader == Some(own),
-            hosts: ALL.map(host).into(),
+            hosts: (0..ALL.len() - self.removed).map(host).collect(),
             writes: self.hosts[own].writes,
         }
     }
@@ -214,7 +216,7 @@ impl Site {
         };
         Testimony {
             records: self.online().into_iter().filter_map(record).collect(),
-            voters: ALL.len(),
+            voters: ALL.len() - self.removed,
             now: self.moment(requester).time,
         }
     }
