@@ -221,6 +221,10 @@ fn describe(forecast: Forecast, name: &str) -> Status {
             };
             status("warning", format!("At the growth of the last {}, {what} will be full in about {}.", about(period_s), about(in_s)))
         }
+        Forecast::RecentRise => status(
+            "unknown",
+            format!("The usage of {name} has risen in the last hour. There is no forecast until that has stopped or become steady."),
+        ),
         Forecast::TooLittleData => status("unknown", format!("Enough for now. A forecast needs {} of metrics from {name}.", about(PERIOD_MIN_S))),
         Forecast::OnlyHistoryGrows => status(
             "unknown",

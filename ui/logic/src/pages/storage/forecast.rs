@@ -2,7 +2,7 @@
 //!
 //! Usage rises and falls with each compaction and each temporary file, and an import raises it once. Only *steady* growth
 //! therefore counts: the period is divided into three parts, and the lowest usage must rise from each part to the next. The
-//! smaller of the two rises is the rate.
+//! smaller of the two rises is the rate. Growth that is not steady yet gives no forecast, and no promise either.
 
 use kvorum_admin_api::{DiskReport, HistoryPoint};
 
@@ -26,6 +26,8 @@ pub(super) enum Forecast {
         limit: Limit,
         period_s: u64,
     },
+    /// Usage has reached a new high in the last hour, at a rate that would break a promise if it continued.
+    RecentRise,
     TooLittleData,
     /// The database grows, but not the number of keys, and a compaction is not yet due.
     OnlyHistoryGrows,
@@ -46,11 +48,35 @@ pub(super) fn forecast(disk: &DiskReport, points: &[HistoryPoint], end_s: u64) -
 
     let [long, short] =
         [recorded_s, PERIOD_MIN_S].map(|period_s| over(disk, points, end_s, period_s));
-    match (long, short) {
+    let steady = match (long, short) {
         (_, Forecast::Full { .. }) => long.min(short),
         (Forecast::TooLittleData, _) => short,
         _ => long,
+    };
+
+    match steady {
+        Forecast::Enough { period_s } if has_risen(disk, points, end_s, period_s) => {
+            Forecast::RecentRise
+        }
+        _ => steady,
     }
+}
+
+/// Returns `true` if the usage exceeds all before the last hour by so much that this rate would use up the space within
+/// the horizon of `period_s`.
+fn has_risen(disk: &DiskReport, points: &[HistoryPoint], end_s: u64, period_s: u64) -> bool {
+    let earlier = || (points.iter()).filter(|point| point.unix_s + PERIOD_MIN_S <= end_s);
+    let hours = HORIZON_PERIODS * period_s / PERIOD_MIN_S;
+
+    let largest = earlier().map(|point| point.db_size).max();
+    let grown = largest.map_or(0, |largest| disk.db_size.saturating_sub(largest));
+    let quota_left = disk.quota_bytes.saturating_sub(disk.db_size);
+
+    let free = earlier().map(|point| point.disk_free_bytes);
+    let least_free = free.filter(|bytes| *bytes > 0).min();
+    let used = least_free.map_or(0, |least| least.saturating_sub(disk.disk_free_bytes));
+
+    disk.quota_bytes > 0 && grown * hours > quota_left || used * hours > disk.disk_free_bytes
 }
 
 fn over(disk: &DiskReport, points: &[HistoryPoint], end_s: u64, period_s: u64) -> Forecast {
@@ -160,10 +186,25 @@ mod tests {
     }
 
     #[test]
+    fn promises_nothing_while_a_leak_may_have_begun() {
+        let keys = |minute: u64| {
+            let leaked = minute.saturating_sub(1435);
+            (leaked, 10 + 300 * leaked, 50_000)
+        };
+        assert_eq!(after(1440, keys), Forecast::RecentRise);
+
+        let log = |minute: u64| (5, 10, 5000 - 800 * minute.saturating_sub(1435));
+        assert_eq!(after(1440, log), Forecast::RecentRise);
+
+        let little = |minute: u64| (minute / 1435, 10 + minute / 1435, 5000);
+        assert_eq!(after(1440, little), Forecast::Enough { period_s: 86_400 });
+    }
+
+    #[test]
     fn does_not_extrapolate_imports_compactions_or_young_history() {
         let enough = Forecast::Enough { period_s: 36_000 };
         assert_eq!(
-            after(600, |minute| (minute / 580, 10 + minute / 580 * 1500, 5000)),
+            after(600, |minute| (minute / 530, 10 + minute / 530 * 1500, 5000)),
             enough
         );
         assert_eq!(
