@@ -1,8 +1,7 @@
-//! Generates the charts, and the parts of the README and the manual between `<!-- generated: NAME -->` and
-//! `<!-- end -->`.
+//! Generates the charts, and the parts of the pages between `<!-- generated: NAME -->` and `<!-- end -->`.
 //!
-//! The tables of the performance page show every recorded value. The selections are fixed here, and do not depend on
-//! which server wins.
+//! Together, the manual's performance page and the benchmarks' README show every recorded value. The selections are
+//! fixed here, and do not depend on which server wins.
 
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
@@ -16,8 +15,11 @@ use super::{
 use crate::summary::Ratio;
 
 const RESULTS: &str = "tests/bench/results.json";
-const PERFORMANCE_PAGE: &str = "assets/manual/performance.md";
-const PAGES: [&str; 2] = [PERFORMANCE_PAGE, "README.md"];
+const PAGES: [&str; 3] = [
+    "README.md",
+    "assets/manual/performance.md",
+    "tests/bench/README.md",
+];
 const START: &str = "<!-- generated: ";
 const END: &str = "<!-- end -->";
 
@@ -162,8 +164,13 @@ fn select(runs: &Runs, selection: Selection) -> Result<Vec<(&'static str, &Value
 
 fn summary(runs: &Runs) -> Result<String> {
     let mut text = String::from("|Metric|Setup|etcd|Tuned etcd|kvorum|\n|---|---|--:|--:|--:|\n");
+    let mut legend = "";
     for &(label, setup, (kind, name)) in README {
         let value = runs.value(kind, name)?;
+        if value.is_lost() {
+            legend = "† kvorum is worse than etcd here.\n";
+        }
+
         let etcd = optional(value.etcd);
         let tuned_etcd = optional(value.tuned_etcd);
         let kvorum = marked(value, number(value.kvorum));
@@ -176,7 +183,7 @@ fn summary(runs: &Runs) -> Result<String> {
     let values = same_servers.flat_map(|run| &run.values);
     let compared: Vec<_> = values.filter(|value| value.etcd.is_some()).collect();
     Ok(format!(
-        "{text}\n† kvorum is worse than etcd here, as it is in {} of the {} values that were compared.\n{}.\n",
+        "{text}\n{legend}kvorum is worse than etcd in {} of the {} values that were compared.\n{}.\n",
         compared.iter().filter(|value| value.is_lost()).count(),
         compared.len(),
         provenance(cost),
