@@ -1,5 +1,5 @@
 # Builds a tag into a draft release. The maintainer signs and publishes it, so that the signing key is never on a runner.
-# See assets/manual/contributing.md.
+# See .github/CONTRIBUTING.md.
 name: Release
 
 on:

@@ -25,11 +25,10 @@ use kvorum_tests::skip::{can_unshare_or_skip, program_or_skip};
 use crate::client_libraries::{build_go, python_with};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 27] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 26] = [
     "backup/s3.md",
     "commands.md",
     "console-tour.md",
-    "contributing.md",
     "declared-cluster.md",
     "differences-from-etcd.md",
     "glossary.md",

@@ -1,6 +1,6 @@
 //! `cargo xtask release`: checks, tests and packages the current commit for all architectures.
 //!
-//! It neither tags nor publishes. `assets/manual/contributing.md` describes the whole procedure.
+//! It neither tags nor publishes. `.github/CONTRIBUTING.md` describes the whole procedure.
 
 mod changelog;
 mod signature;
