@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::Write as _;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::process::{Command, Stdio};
 
 use kvorum_tests::cli::{output, succeeded, text};
@@ -239,4 +239,60 @@ fn rejects_endless_file() {
             "{repeated:?}: {error}"
         );
     }
+}
+
+#[test]
+fn names_all_that_it_omits_or_rejects_and_reads_nothing_excluded() {
+    let dir = TestDir::new("import-omissions");
+    let member = Member::plain(&dir).started();
+    write(&dir, "in/script", "#!/bin/sh");
+    write(&dir, "in/binary", "ELF");
+    write(&dir, "in/conf.d/.gitkeep", "");
+    write(&dir, "in/local.json", "{ invalid");
+    for name in ["in/script", "in/binary"] {
+        fs::set_permissions(dir.path().join(name), fs::Permissions::from_mode(0o755))
+            .expect("sets");
+    }
+    fs::create_dir(dir.path().join("in/modules")).expect("creates");
+    for name in ["in/modules/geo", "in/modules/gzip", "in/logs"] {
+        symlink("/nonexistent", dir.path().join(name)).expect("links");
+    }
+
+    let error = run(&member, "keys import in --prefix /f/").expect_err("has links");
+    for name in ["modules/geo", "modules/gzip", "logs"] {
+        assert!(error.contains(&format!("in/{name} is a link")), "{error}");
+    }
+
+    // An exclusion that seemed to match nothing would make the deletion of a whole folder fail.
+    member.run_ok(&["put", "/f/old/a", "1"]);
+    let line = "keys import in --prefix /f/ --prune --yes --exclude /f/modules/ --exclude /f/logs/ --exclude /f/local.json";
+    let args = Vec::from_iter(line.split(' '));
+    let printed = text(&output(member.cli(&args).current_dir(dir.path())));
+    assert_eq!(names(&member), "/f/binary /f/script", "{printed}");
+    for omitted in [
+        "#!): in/binary",
+        "(empty directory): in/conf.d",
+        "(excluded): in/modules",
+        "(excluded): in/logs",
+    ] {
+        assert!(printed.contains(omitted), "{printed}");
+    }
+    assert!(
+        !printed.contains("in/script") && !printed.contains("warning"),
+        "{printed}"
+    );
+
+    run(&member, "keys export /f/ --out-dir out").expect("exports");
+    let is_executable = |name: &str| {
+        fs::metadata(dir.path().join(name))
+            .expect(name)
+            .permissions()
+            .mode()
+            & 0o100
+            != 0
+    };
+    assert_eq!(
+        ["out/script", "out/binary"].map(is_executable),
+        [true, false]
+    );
 }

@@ -55,7 +55,21 @@ impl<'a> Import<'a> {
         self.write(line)
     }
 
-    /// Returns `true` if it has no keys.
+    /// Adds a key that the request excludes, without its value. The member would otherwise take the exclusion for a typo.
+    ///
+    /// # Errors
+    /// Returns the error of the upload.
+    pub fn add_excluded(&mut self, key: Vec<u8>) -> io::Result<()> {
+        let line = FileLine {
+            key,
+            value: Vec::new(),
+            lease: 0,
+        };
+        line.append_to(&mut self.buffer);
+        self.flush_line()
+    }
+
+    /// Returns `true` if it has no keys, apart from excluded ones.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.ends.is_none()
@@ -163,7 +177,10 @@ impl<'a> Import<'a> {
             Some(_) => {}
         }
         self.check_syntax(line);
+        self.flush_line()
+    }
 
+    fn flush_line(&mut self) -> io::Result<()> {
         self.upload.write_all(&self.buffer)?;
         self.buffer.clear();
         self.lines += 1;

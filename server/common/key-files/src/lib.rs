@@ -51,6 +51,12 @@ pub fn is_hidden(path: &[u8]) -> bool {
         .any(|name| name.starts_with(b"."))
 }
 
+/// Returns `true` if a value becomes an executable file. A key has no permissions, so its content decides.
+#[must_use]
+pub fn is_script(value: &[u8]) -> bool {
+    value.starts_with(b"#!")
+}
+
 /// Returns a file as text, without a byte order mark.
 fn text(file: &[u8]) -> Result<&str, FileError> {
     let valid_start = |_| file.utf8_chunks().next().map_or("", |chunk| chunk.valid());

@@ -4,21 +4,23 @@
 //! followed only to what the import may read anyway.
 
 use std::ffi::OsStr;
-use std::fs;
+use std::fs::{self, Metadata};
 use std::io::{self, Read as _};
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use kvorum_admin_api::display::escaped;
 use kvorum_key_files::line::{FILE_BYTES_MAX, FileLine};
-use kvorum_key_files::{Import, is_hidden};
+use kvorum_key_files::{Import, is_hidden, is_script};
 use kvorum_pki::safe_path;
 use rustix::fs::OFlags;
 
 /// Kubernetes keeps the files of a volume in a directory whose name starts with two dots. This link leads to it, and each visible
 /// entry is a link through this one.
 const VOLUME_LINK: &str = "..data";
+const EXECUTABLE: u32 = 0o111;
 
 /// Fails if a file or directory is a link, or is reached through one below the working directory, where a pull request could
 /// plant it. The links of a Kubernetes volume are accepted.
@@ -69,14 +71,23 @@ pub(super) struct Link {
     pub(super) target: Vec<u8>,
 }
 
-/// Adds the files below `dir` as the keys of the folder `prefix`, and returns the links. Names the hidden entries, which it omits.
-pub(super) fn read(dir: &Path, prefix: &[u8], import: &mut Import<'_>) -> Result<Vec<Link>> {
+/// Adds the files below `dir` as the keys of the folder `prefix`, and returns the links. Names all that it omits.
+///
+/// `excluded` are keys, and folders with their final slash. Their files are not read.
+pub(super) fn read(
+    dir: &Path,
+    prefix: &[u8],
+    excluded: &[Vec<u8>],
+    import: &mut Import<'_>,
+) -> Result<Vec<Link>> {
     let root = dir.canonicalize().with_context(|| failed(dir))?;
     let mut walk = Walk {
         root: &root,
         prefix,
+        excluded,
         import,
         links: Vec::new(),
+        rejected: Vec::new(),
     };
     walk.add_directory(dir, prefix, false)?;
 
@@ -85,14 +96,28 @@ pub(super) fn read(dir: &Path, prefix: &[u8], import: &mut Import<'_>) -> Result
         dir.canonicalize().is_ok_and(|current| current == root),
         changed(dir)
     );
+    reject_all(&walk.rejected)?;
     Ok(walk.links)
+}
+
+/// Fails with all of these problems, so that one run shows what there is to fix.
+pub(super) fn reject_all(problems: &[String]) -> Result<()> {
+    ensure!(
+        problems.is_empty(),
+        "{}\nReplace each with a regular file or directory, or leave out its key with --exclude.",
+        problems.join("\n")
+    );
+    Ok(())
 }
 
 struct Walk<'a, 'i> {
     root: &'a Path,
     prefix: &'a [u8],
+    excluded: &'a [Vec<u8>],
     import: &'a mut Import<'i>,
     links: Vec<Link>,
+    /// A sentence for each entry that cannot be imported.
+    rejected: Vec<String>,
 }
 
 impl Walk<'_, '_> {
@@ -104,13 +129,19 @@ impl Walk<'_, '_> {
             .and_then(Iterator::collect::<io::Result<Vec<_>>>)
             .with_context(|| failed(dir))?;
         entries.sort_by_cached_key(fs::DirEntry::file_name);
+        if entries
+            .iter()
+            .all(|entry| is_hidden(entry.file_name().as_bytes()))
+        {
+            omit("empty directory", dir);
+        }
 
         for entry in entries {
             let (path, name) = (entry.path(), entry.file_name());
             if !is_hidden(name.as_bytes()) {
                 self.add(&path, [prefix, name.as_bytes()].concat(), is_linked)?;
             } else if version.is_none() || !is_volume_data(&name) {
-                eprintln!("omitted (hidden): {}", escaped(path.as_os_str().as_bytes()));
+                omit("hidden", &path);
             }
         }
 
@@ -120,38 +151,72 @@ impl Walk<'_, '_> {
 
     /// `is_linked` is `true` below a link to a directory.
     fn add(&mut self, path: &Path, key: Vec<u8>, is_linked: bool) -> Result<()> {
-        let name = escaped(path.as_os_str().as_bytes());
         let entry = fs::symlink_metadata(path).with_context(|| failed(path))?;
         let is_link = entry.is_symlink();
-        ensure!(
-            !is_link || target_within(self.root, path).is_some(),
-            "{name} is a link to a file that is missing, hidden, or outside the directory; replace it with a regular file"
-        );
-
-        let kind = if is_link {
-            fs::metadata(path).with_context(|| failed(path))?
-        } else {
-            entry
+        let kind = match is_link {
+            false => Some(entry),
+            true if target_within(self.root, path).is_none() => None,
+            true => Some(fs::metadata(path).with_context(|| failed(path))?),
         };
-        if kind.is_dir() {
-            // Such links could form a cycle, or multiply the files without bound.
-            ensure!(
-                !(is_link && is_linked),
-                "{name} is a link to a directory, below another one; replace one of them with a directory"
-            );
-            return self.add_directory(path, &[&key[..], b"/"].concat(), is_linked || is_link);
+
+        // A link that is not followed may stand for either.
+        let folder = [&key[..], b"/"].concat();
+        let names = match &kind {
+            Some(kind) if kind.is_dir() => vec![&folder],
+            Some(_) => vec![&key],
+            None => vec![&key, &folder],
+        };
+        if let Some(name) = names.into_iter().find(|name| self.is_excluded(name)) {
+            omit("excluded", path);
+            return Ok(self.import.add_excluded(name.clone())?);
         }
 
-        ensure!(
-            kind.is_file(),
-            "{name} is a special file; replace it with a regular file"
-        );
-        if is_link || is_linked {
+        let problem = match kind {
+            None => "is a link to a file that is missing, hidden, or outside the directory",
+            // Such links could form a cycle, or multiply the files without bound.
+            Some(kind) if kind.is_dir() && is_link && is_linked => {
+                "is a link to a directory, below another one"
+            }
+            Some(kind) if kind.is_dir() => {
+                return self.add_directory(path, &folder, is_linked || is_link);
+            }
+            Some(kind) if !kind.is_file() => "is a special file",
+            Some(kind) => return self.add_file(path, key, &kind, is_linked || is_link),
+        };
+        self.rejected.push(format!(
+            "{} {problem}",
+            escaped(path.as_os_str().as_bytes())
+        ));
+        Ok(())
+    }
+
+    fn is_excluded(&self, key: &[u8]) -> bool {
+        let covers =
+            |name: &Vec<u8>| name == key || (name.ends_with(b"/") && key.starts_with(name));
+        self.excluded.iter().any(covers)
+    }
+
+    fn add_file(
+        &mut self,
+        path: &Path,
+        key: Vec<u8>,
+        metadata: &Metadata,
+        is_linked: bool,
+    ) -> Result<()> {
+        if is_linked {
             self.add_link(path, &key)?;
+        }
+
+        let value = read_file(path, metadata.len()).with_context(|| failed(path))?;
+        if metadata.mode() & EXECUTABLE != 0 && !is_script(&value) {
+            omit(
+                "execute permission, because the file does not start with #!",
+                path,
+            );
         }
         Ok(self.import.add(&FileLine {
             key,
-            value: read_file(path, kind.len()).with_context(|| failed(path))?,
+            value,
             lease: 0,
         })?)
     }
@@ -167,6 +232,13 @@ impl Walk<'_, '_> {
         }
         Ok(())
     }
+}
+
+fn omit(reason: &str, path: &Path) {
+    eprintln!(
+        "omitted ({reason}): {}",
+        escaped(path.as_os_str().as_bytes())
+    );
 }
 
 fn failed(path: &Path) -> String {

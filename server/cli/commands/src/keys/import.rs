@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::queries::{BulkChangeQuery, ImportQuery};
-use kvorum_admin_api::{BulkChange, BulkChangeState, base64, endpoints, format};
+use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, base64, endpoints, format};
 use kvorum_daemon::exit::ProcessExit;
 use kvorum_key_files::Import;
 use kvorum_key_files::line::FileLine;
@@ -118,8 +118,9 @@ impl ImportArgs {
             "nothing was imported: the file would change {}\nList them with --dry-run, or add --overwrite.",
             format::plural(overwritten, "existing key", "existing keys")
         );
-        if self.prune && total > 0 {
-            self.plan.confirm("Import these changes?", "imported")?;
+        if total > 0 && (self.prune || (overwritten > 0 && io::stdin().is_terminal())) {
+            let question = format!("Write {}?", format::plural(total, "key", "keys"));
+            self.plan.confirm(&question, "imported")?;
         }
 
         let query = ImportQuery {
@@ -172,7 +173,8 @@ impl ImportArgs {
         );
         directory::reject_links(&self.file)?;
 
-        let links = directory::read(&self.file, prefix, import)?;
+        let excluded = Vec::from_iter(self.plan.excluded().iter().map(ByteString::bytes));
+        let links = directory::read(&self.file, prefix, &excluded, import)?;
         ensure!(
             !self.prune || !import.is_empty(),
             "it has no files, so --prune would delete all keys of the folder"
@@ -194,6 +196,7 @@ fn check_links_stay_masked(
         ..ImportQuery::default()
     };
 
+    let mut rejected = Vec::new();
     for links in links.chunks(LINKS_PER_PREVIEW) {
         let keys = BTreeSet::from_iter(links.iter().flat_map(|link| [&link.key, &link.target]));
         let mut file = Vec::new();
@@ -212,15 +215,15 @@ fn check_links_stay_masked(
             listed.any(|row| row.diff.is_masked == is_masked && row.diff.key.bytes() == key)
         };
         for Link { key, target } in links {
-            ensure!(
-                is_listed(target, false) || is_listed(key, true),
-                "{} is a link to {}, which is masked or leased; replace the link with a regular file",
-                escaped(key),
-                escaped(target)
-            );
+            if !is_listed(target, false) && !is_listed(key, true) {
+                let (key, target) = (escaped(key), escaped(target));
+                rejected.push(format!(
+                    "{key} is a link to {target}, which is masked or leased"
+                ));
+            }
         }
     }
-    Ok(())
+    directory::reject_all(&rejected)
 }
 
 fn summary(outcome: &str, change: &BulkChange) -> String {

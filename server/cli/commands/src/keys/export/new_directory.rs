@@ -4,11 +4,12 @@ use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use kvorum_admin_api::display::escaped;
+use kvorum_key_files::is_script;
 use kvorum_key_files::line::FileLine;
 
 use super::selection::{Selection, invalid_name, omission};
@@ -69,7 +70,10 @@ impl<'a> NewDirectory<'a> {
 
         let path = self.partial.join(OsStr::from_bytes(path));
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
-        File::create_new(path)?.write_all(value)
+        let mode = if is_script(value) { 0o777 } else { 0o666 };
+        let mut options = File::options();
+        options.write(true).create_new(true).mode(mode);
+        options.open(path)?.write_all(value)
     }
 
     /// Returns the number of files.
