@@ -185,7 +185,8 @@ export async function checkWatches(browser, base, capture) {
     await client.put("tills/price", "1");
     await watch.until(toBase64("tills/price"));
     const row = rows.filter({ has: button("tills/*") });
-    await row.getByText("1 instance", { exact: true }).waitFor();
+    // This client uses HTTP/1, which has no pings.
+    await row.getByText("0 of 1 instance, 1 unknown", { exact: true }).waitFor();
 
     watch.close();
     await row.waitFor({ state: "detached" });

@@ -47,7 +47,7 @@ pub(super) fn write_tree(testbed: &mut Testbed, count: u64) -> Result<Sample> {
     Ok(Sample::default())
 }
 
-/// Times a put until a running exporter has replaced its directory.
+/// Times a put until a running exporter has replaced its file.
 pub(super) fn follow(testbed: &mut Testbed, count: u64) -> Result<Sample> {
     let folder = format!("files-{}", testbed.unused_keys(1).0);
     let mut random = Rng::with_seed(testbed.inputs.seed);

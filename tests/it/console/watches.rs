@@ -131,7 +131,7 @@ async fn wait_for_deliveries(browser: &mut Browser, expected: &[&str]) -> Value 
         let range = browser.get("/admin/v1/watches/deliveries").body["ranges"][0].clone();
         let describe = |instance: &Value| {
             let has_latest =
-                instance["delivered_revision"].as_i64() >= range["latest"]["revision"].as_i64();
+                instance["confirmed_revision"].as_i64() >= range["latest"]["revision"].as_i64();
             let state = match (instance["gone_ms"].is_null(), has_latest) {
                 (true, true) => "delivered",
                 (true, false) => "behind",
@@ -226,6 +226,8 @@ fn frozen_client_is_behind_on_one_small_change_until_it_reads_again() {
     running.block_on(async {
         let writer = server.rpc().await;
         writer.call(put("app/a", "1")).await.expect("written");
+        let range = &browser.get("/admin/v1/watches/deliveries").body["ranges"][0];
+        assert_eq!(range["instances"][1]["confirmed_revision"], 1, "{range}");
         wait_for_deliveries(&mut browser, &["127.0.0.2 delivered", "127.0.0.3 behind"]).await;
 
         let member = wait_until_late(&mut browser).await;

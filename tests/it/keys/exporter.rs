@@ -1,7 +1,7 @@
 //! `kvorum keys export --follow`: a folder that follows its keys.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::Path;
@@ -16,27 +16,26 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::{Process, TestDir, kvorum_bin};
 use kvorum_tests::skip::can_unshare_or_skip;
 use kvorum_tests::until::until;
-use rustix::fs::{Mode, OFlags};
 use rustix::process::Signal;
 
 use super::doubts::run;
 use super::files::{printed_undo, run_as_printed, write};
 
-const FOLLOW: [&str; 5] = ["keys", "export", "/f/", "--follow", "--out-dir=out"];
+pub(super) const FOLLOW: [&str; 5] = ["keys", "export", "/f/", "--follow", "--out-dir=out"];
 
-fn follow_command(member: &Member, flags: &[&str]) -> Command {
+pub(super) fn follow_command(member: &Member, flags: &[&str]) -> Command {
     let mut command = member.cli(&[&FOLLOW, flags].concat());
     command.current_dir(member.dir().path());
     command
 }
 
 /// Starts an exporter of `/f/` to the directory `out`.
-fn follow(member: &Member, flags: &[&str]) -> Process {
+pub(super) fn follow(member: &Member, flags: &[&str]) -> Process {
     Process::spawn(follow_command(member, flags), "exporter")
 }
 
 /// Returns the path and text of each file but the exporter's marker.
-fn files(dir: &Path) -> io::Result<BTreeMap<String, String>> {
+pub(super) fn files(dir: &Path) -> io::Result<BTreeMap<String, String>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
@@ -52,41 +51,35 @@ fn files(dir: &Path) -> io::Result<BTreeMap<String, String>> {
 }
 
 /// Returns the files of `out` as `PATH=TEXT`, separated by spaces.
-fn exported(dir: &TestDir) -> String {
-    let files = files(&dir.path().join("out")).unwrap_or_default();
+pub(super) fn exported(dir: &TestDir) -> String {
+    let files = match files(&dir.path().join("out")) {
+        Ok(files) => files,
+        // An update is in progress, or none has been made yet.
+        Err(error) => return error.to_string(),
+    };
     Vec::from_iter(files.iter().map(|(path, text)| format!("{path}={text}"))).join(" ")
 }
 
 #[track_caller]
-fn wait_for(expected: &str, read: impl Fn() -> String) {
+pub(super) fn wait_for(expected: &str, read: impl Fn() -> String) {
     until(|| match read() {
         found if found == expected => Ok(()),
         found => Err(format!("expected {expected:?}, found {found:?}")),
     });
 }
 
-fn read(dir: &TestDir, name: &str) -> String {
+pub(super) fn read(dir: &TestDir, name: &str) -> String {
     fs::read_to_string(dir.path().join(name)).unwrap_or_default()
 }
 
-fn wait_log(exporter: &Process, part: &str) {
+pub(super) fn wait_log(exporter: &Process, part: &str) {
     exporter.wait_log(|line| line.contains(part));
 }
 
 /// Sends SIGTERM, and returns the exit code.
-fn terminate(mut process: Process) -> Option<i32> {
+pub(super) fn terminate(mut process: Process) -> Option<i32> {
     process.signal(Signal::TERM);
     process.wait_exit().code()
-}
-
-/// Reads the two files of a deployment through one descriptor of their folder.
-fn read_deployment(dir: &Path) -> io::Result<[String; 2]> {
-    let dir = File::open(dir)?;
-    let read = |name: &str| {
-        let file = rustix::fs::openat(&dir, name, OFlags::RDONLY, Mode::empty())?;
-        io::read_to_string(File::from(file))
-    };
-    Ok([read("main.conf")?, read("sites/shop.conf")?])
 }
 
 #[tokio::test]
@@ -117,7 +110,7 @@ async fn two_exporters_switch_once_per_good_deployment_while_the_leader_is_kille
         command.current_dir(dir.path()).args(application.flags());
         command.args(["--out-dir", host, "--endpoints", &urls.join(",")]);
         command.arg(r#"--check=! grep -r broken "$KVORUM_DIR""#);
-        command.arg(r#"--exec=cat "$KVORUM_DIR/main.conf" >>"$KVORUM_DIR.reloads""#);
+        command.arg(r#"--exec=cd "$KVORUM_DIR" && cmp main.conf sites/shop.conf && cat main.conf >>"$KVORUM_DIR.reloads""#);
         Process::spawn(command, host)
     });
     let wait_for_reloads = |versions: &str| {
@@ -132,8 +125,10 @@ async fn two_exporters_switch_once_per_good_deployment_while_the_leader_is_kille
         let (path, is_done) = (dir.path().join(host), Arc::clone(&is_done));
         thread::spawn(move || {
             while !is_done.load(Ordering::Relaxed) {
-                let [main, site] = read_deployment(&path).expect("the files exist");
-                assert!(main == site && main != "broken", "{main} with {site}");
+                for name in ["main.conf", "sites/shop.conf"] {
+                    let text = fs::read_to_string(path.join(name)).expect("the file exists");
+                    assert!(["1", "2", "3"].contains(&&*text), "{name} has {text:?}");
+                }
                 thread::yield_now();
             }
         })
@@ -160,7 +155,7 @@ async fn two_exporters_switch_once_per_good_deployment_while_the_leader_is_kille
 
     is_done.store(true, Ordering::Relaxed);
     for reader in readers {
-        reader.join().expect("sees only whole deployments");
+        reader.join().expect("sees only whole and checked files");
     }
     assert_eq!(exporters.map(terminate), [Some(0); 2]);
 }
@@ -243,8 +238,7 @@ fn keys_that_cannot_be_files_are_skipped() {
     assert!(!dir.path().join("escape").exists() && !dir.path().join("ran").exists());
 
     member.run_ok(&["del", "--prefix", "/f/"]);
-    wait_log(&exporter, "is empty at revision");
-    assert_eq!(exported(&dir), "$(touch ran)=1 db=1");
+    wait_for("", || exported(&dir));
 }
 
 #[test]
@@ -276,24 +270,6 @@ fn only_changed_files_are_written_and_only_for_their_owner() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
-fn replaced_version_is_deleted_without_another_change() {
-    let dir = TestDir::new("exporter-retention");
-    let member = Member::plain(&dir).started();
-    member.run_ok(&["put", "/f/a", "1"]);
-    member.run_ok(&["put", "/f/secret", "hush"]);
-
-    // The systemd unit passes empty commands if none are set.
-    let _exporter = follow(&member, &["--check=", "--exec="]);
-    wait_for("a=1 secret=hush", || exported(&dir));
-    member.run_ok(&["del", "/f/secret"]);
-    wait_for("a=1", || exported(&dir));
-
-    let kept = || files(&dir.path().join(".out.kvorum")).map(|files| files.len());
-    wait_for("Ok(0)", || format!("{:?}", kept()));
-}
-
-#[test]
 fn foreign_directory_is_never_replaced() {
     let dir = TestDir::new("exporter-foreign");
     let member = Member::plain(&dir).started();
@@ -308,10 +284,11 @@ fn foreign_directory_is_never_replaced() {
     assert_rejected(&["--mode=666"], "only the owner");
     assert_rejected(&["--revision=2"], "cannot be used with");
     symlink(".", &out).expect("links");
-    assert_rejected(&[], "was not created by --follow");
+    assert_rejected(&[], "it is a link");
     fs::remove_file(&out).expect("removes");
 
-    let exporter = follow(&member, &[]);
+    // The systemd unit passes empty commands if none are set.
+    let mut exporter = follow(&member, &["--check=", "--exec="]);
     wait_log(&exporter, "switched");
     assert_rejected(&[], "another exporter is running");
 
@@ -319,10 +296,9 @@ fn foreign_directory_is_never_replaced() {
     write(&dir, "out/mine", "1");
     member.run_ok(&["put", "/f/a", "2"]);
     wait_log(&exporter, "was not created by --follow");
+    assert_eq!(exporter.wait_exit().code(), Some(7));
+    assert_rejected(&[], "was not created by --follow");
     assert_eq!(exported(&dir), "mine=1");
-
-    fs::remove_dir_all(&out).expect("removes");
-    wait_for("a=2", || exported(&dir));
 }
 
 #[test]

@@ -3,6 +3,8 @@
 mod compacted;
 mod doubts;
 mod exporter;
+mod exporter_folder;
+mod exporter_results;
 mod files;
 mod jobs;
 mod kubernetes;

@@ -1,7 +1,8 @@
 //! The keys with a prefix and all their later changes, across failovers, compactions and restores.
 //!
-//! Each connection starts with a linearizable read, so the feed never returns to an earlier state of its cluster. It
-//! reads the certificate files again, and so picks up renewed ones.
+//! Each connection starts with a linearizable read of all keys. Nothing cheaper shows that a member continues the history that the
+//! feed has sent: after its disk was reverted, the cluster has the same ID and soon the same revisions. Each connection also reads
+//! the certificate files again, and so picks up renewed ones.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use kvorum_proto::mvccpb::event::EventType;
 use kvorum_proto::mvccpb::{Event, KeyValue};
 use prost::Message as _;
 use tokio::sync::mpsc;
+use tonic::{Code, Status};
 
 use crate::client::connection::first_responding;
 use crate::client::endpoint::Endpoint;
@@ -47,10 +49,14 @@ pub struct FeedUpdate {
 pub type Feed = mpsc::Receiver<Result<FeedUpdate, Failure>>;
 
 /// Starts the feed of a prefix that is not empty. Requires a runtime.
+///
+/// If a read finds no key that `counts`, the deletions that the history still has follow it. They show whether the keys were
+/// deleted, or whether this cluster has never had them.
 pub fn follow_prefix(
     mut endpoints: Vec<Endpoint>,
     user: Option<Credentials>,
     prefix: &[u8],
+    counts: impl Fn(&KeyValue) -> bool + Send + Sync + 'static,
 ) -> Feed {
     for endpoint in &mut endpoints {
         endpoint.keep_alive = Some(KEEP_ALIVE);
@@ -61,7 +67,7 @@ pub fn follow_prefix(
         endpoints,
         user,
         prefix: Bytes::copy_from_slice(prefix),
-        position: None,
+        counts: Box::new(counts),
         delay: RETRY_DELAY_MIN,
         updates: updates.clone(),
     };
@@ -74,19 +80,13 @@ pub fn follow_prefix(
     feed
 }
 
-#[derive(Clone, Copy)]
-struct Position {
-    cluster_id: u64,
-    revision: i64,
-}
-
 struct Reader {
     /// In the order of the next attempt, so the current member is last.
     endpoints: Vec<Endpoint>,
     user: Option<Credentials>,
     prefix: Bytes,
-    /// The state that has been sent; `None` if all keys have to be read.
-    position: Option<Position>,
+    /// Returns `true` for a key that the receiver uses.
+    counts: Box<dyn Fn(&KeyValue) -> bool + Send + Sync>,
     /// Delay before the next attempt to reconnect.
     delay: Duration,
     updates: mpsc::Sender<Result<FeedUpdate, Failure>>,
@@ -106,24 +106,14 @@ impl Reader {
     async fn follow_one_member(&mut self) -> Result<Infallible, Failure> {
         let client = self.connect().await?;
 
-        // A watch on another cluster, or for a revision that this one has lost, would skip changes without an error.
-        let request = RangeRequest {
-            key: self.prefix.clone(),
-            count_only: true,
-            ..RangeRequest::default()
-        };
-        let current = position_of(&range(&client, request).await?);
-        self.position = self.position.filter(|sent| {
-            sent.cluster_id == current.cluster_id && sent.revision <= current.revision
-        });
-
         loop {
-            let position = match self.position {
-                Some(position) => position,
-                None => self.read_all(&client).await?,
-            };
-            self.watch_until_compacted(&client, position).await?;
-            self.position = None;
+            let (revision, has_keys) = self.read_all(&client).await?;
+            let mut start = if has_keys { revision + 1 } else { 1 };
+
+            // The earlier deletions begin at the oldest revision that is left. A later compaction has removed changes.
+            while start <= revision + 1 {
+                start = self.watch_until_compacted(&client, start, revision).await?;
+            }
         }
     }
 
@@ -135,79 +125,85 @@ impl Reader {
         Client::new(connection).log_in(self.user.clone()).await
     }
 
-    /// Sends all keys of the latest revision, in pages.
-    async fn read_all(&mut self, client: &Client) -> Result<Position, Failure> {
+    /// Sends all keys of the latest revision, in pages. Returns that revision, and whether any of the keys counts.
+    async fn read_all(&self, client: &Client) -> Result<(i64, bool), Failure> {
         let mut request = RangeRequest {
             key: self.prefix.clone(),
             range_end: prefix_end(&self.prefix),
             limit: 1,
             ..RangeRequest::default()
         };
-        let mut first = None;
+        let mut has_keys = false;
 
         loop {
             let page = range(client, request.clone()).await?;
-            let is_reset = first.is_none();
-            let position = *first.get_or_insert(position_of(&page));
+            let is_reset = request.revision == 0;
+            if is_reset {
+                request.revision = page.header.as_ref().map_or(0, |header| header.revision);
+            }
+            has_keys |= page.kvs.iter().any(&self.counts);
 
-            match page.kvs.last().filter(|_| page.more) {
-                Some(last) => {
-                    request.key = [&last.key[..], b"\0"].concat().into();
-                    request.revision = position.revision;
-                    request.limit = next_page_keys(&page);
-                }
-                None => self.position = Some(position),
+            let next = page.kvs.last().filter(|_| page.more);
+            if let Some(last) = next {
+                request.key = [&last.key[..], b"\0"].concat().into();
+                request.limit = next_page_keys(&page);
             }
 
-            self.send_update(is_reset, page.kvs.into_iter().map(put).collect())
-                .await;
-            if self.position.is_some() {
-                return Ok(position);
+            let revision = next.is_none().then_some(request.revision);
+            let events = page.kvs.into_iter().map(put).collect();
+            self.send_update(is_reset, events, revision).await;
+            if let Some(revision) = revision {
+                return Ok((revision, has_keys));
             }
         }
     }
 
-    /// Sends the changes after `position`. A response never ends within a revision.
+    /// Sends the changes after `read_revision`, and the deletions from `start` on. A response never ends within a revision.
+    ///
+    /// Returns the oldest revision that a compaction has left.
     async fn watch_until_compacted(
         &mut self,
         client: &Client,
-        mut position: Position,
-    ) -> Result<(), Failure> {
+        start: i64,
+        read_revision: i64,
+    ) -> Result<i64, Failure> {
         let create = WatchCreateRequest {
             key: self.prefix.clone(),
             range_end: prefix_end(&self.prefix),
-            start_revision: position.revision + 1,
-            // Keeps the position of a quiet prefix ahead of the compactions.
-            progress_notify: true,
+            start_revision: start,
             ..WatchCreateRequest::default()
         };
         let mut responses = watch::open(client, create).await?;
+        let revision_of = |event: &Event| event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
 
-        while let Some(response) = client.next(&mut responses).await? {
+        while let Some(mut response) = client.next(&mut responses).await? {
             if response.compact_revision != 0 {
-                return Ok(());
+                return Ok(response.compact_revision.max(start + 1));
             }
             if response.canceled {
-                return Err(Failure::error(response.cancel_reason));
+                // If the permission was revoked, the next read reports that.
+                return Err(Failure::transient(response.cancel_reason));
             }
 
-            if let Some(last) = response.events.last().and_then(|event| event.kv.as_ref()) {
-                position.revision = last.mod_revision;
-            } else if let Some(header) = response.header.filter(|_| !response.created) {
-                position.revision = position.revision.max(header.revision);
-            }
-            self.position = Some(position);
             self.delay = RETRY_DELAY_MIN;
-            self.send_update(false, response.events).await;
+            let events = &mut response.events;
+            events.retain(|event| {
+                revision_of(event) > read_revision || event.r#type() == EventType::Delete
+            });
+            if let Some(last) = events.last() {
+                let revision = read_revision.max(revision_of(last));
+                self.send_update(false, response.events, Some(revision))
+                    .await;
+            }
         }
         Err(Failure::transient("the member has ended the watch"))
     }
 
-    async fn send_update(&self, is_reset: bool, events: Vec<Event>) {
+    async fn send_update(&self, is_reset: bool, events: Vec<Event>, revision: Option<i64>) {
         let update = FeedUpdate {
             is_reset,
             events,
-            revision: self.position.map(|position| position.revision),
+            revision,
             member: self.endpoints.last().cloned(),
         };
         self.send(Ok(update)).await;
@@ -221,15 +217,14 @@ impl Reader {
 
 async fn range(client: &Client, request: RangeRequest) -> Result<RangeResponse, Failure> {
     let request = requiring_leader(request);
-    client.wait(client.kv().range(request)).await
-}
+    let response = client.kv().range(request).await;
 
-fn position_of(response: &RangeResponse) -> Position {
-    let header = response.header.as_ref();
-    Position {
-        cluster_id: header.map_or(0, |header| header.cluster_id),
-        revision: header.map_or(0, |header| header.revision),
-    }
+    // A compaction between two pages, or a busy member, is no fault of this client.
+    let response = response.map_err(|status| match status.code() {
+        Code::OutOfRange | Code::ResourceExhausted => Status::unavailable(status.message()),
+        _ => status,
+    });
+    client.wait(std::future::ready(response)).await
 }
 
 /// Returns the limit for the page after this one. A request cannot limit the bytes, so this assumes similar values.

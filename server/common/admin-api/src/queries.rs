@@ -276,6 +276,8 @@ pub struct ExportAuditQuery {
     pub prefix: Option<String>,
     /// Only the keys that were written after this revision were read. Defaults to all keys.
     pub after_revision: Option<i64>,
+    /// An `ExportReport` as JSON. The request then records what the exporter has done with the keys, and audits no read.
+    pub report: Option<String>,
 }
 
 /// Parameters of [`GetBulkChange`](crate::endpoints::GetBulkChange).

@@ -8,7 +8,7 @@ use std::time::Duration;
 use kvorum_member::ReadReceipt;
 use tokio::time::{Sleep, sleep};
 
-/// Time in which a client must respond, and the minimum time between two pings.
+/// Time in which a client must respond, and the minimum time between two pings that no report waits for.
 const PERIOD: Duration = Duration::from_secs(5);
 
 /// Obtains the [`ReadReceipt`] of one HTTP/2 connection.
@@ -27,7 +27,8 @@ enum State {
 }
 
 impl ReadCheck {
-    pub(super) const fn new(receipt: Arc<ReadReceipt>) -> Self {
+    pub(super) fn new(receipt: Arc<ReadReceipt>) -> Self {
+        receipt.set_obtainable();
         Self {
             receipt,
             period: None,
@@ -53,7 +54,8 @@ impl ReadCheck {
             self.receipt.set_overdue();
         }
 
-        if self.state == State::Confirmed && self.period.is_none() && self.receipt.is_expected() {
+        let may_ping = self.period.is_none() || self.receipt.is_requested();
+        if self.state == State::Confirmed && may_ping && self.receipt.is_expected() {
             self.state = State::PingDue;
             let period = self.period.insert(Box::pin(sleep(PERIOD)));
             let _ = period.as_mut().poll(task);
@@ -61,6 +63,7 @@ impl ReadCheck {
 
         if self.state == State::PingDue && ping() {
             self.state = State::Pinged;
+            self.receipt.set_pinged();
         }
     }
 }

@@ -7,7 +7,7 @@ mod enroll;
 mod existing;
 mod keygen;
 mod output_files;
-mod ownership;
+pub(crate) mod ownership;
 mod renew;
 mod usage_hint;
 

@@ -10,10 +10,10 @@ use kvorum_pki::safe_path;
 use rustix::fs::{Dir, OFlags};
 
 /// User ID and group ID. Without a group ID, the group is left unchanged.
-pub(super) type Owner = (u32, Option<u32>);
+pub(crate) type Owner = (u32, Option<u32>);
 
 /// Parses `USER[:GROUP]`, each a name or an ID. A user name implies that user's primary group.
-pub(super) fn parse(text: &str) -> Result<Owner> {
+pub(crate) fn parse(text: &str) -> Result<Owner> {
     let (user, group) = text.split_once(':').unwrap_or((text, ""));
     let by_name = file_owner::ids(user).map(|(uid, gid)| (uid, Some(gid)));
     let (uid, gid) = by_name

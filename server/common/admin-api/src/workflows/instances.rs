@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::keys_text::describe_permission;
+use crate::deliveries::ExportFailure;
+use crate::display::escaped;
 use crate::{KeyPermission, format};
 
 /// An address with a credential, as seen by all members that respond.
@@ -47,7 +49,7 @@ pub enum InstanceState {
     Working,
     /// It is connected, but has not read or written yet, or has been rejected repeatedly for less than a minute.
     Connected,
-    /// Its connections, its reads or its writes were rejected repeatedly for a minute, and none of that kind succeeded.
+    /// Its connections, reads, writes or exports were rejected repeatedly for a minute, and none of that kind succeeded.
     Failing,
 }
 
@@ -62,6 +64,8 @@ pub enum AttemptKind {
     Read,
     /// A put, a delete, or any other transaction.
     Write,
+    /// A file exporter's attempt to apply a change on its host.
+    Export,
 }
 
 /// Why an instance counts as failing.
@@ -119,6 +123,13 @@ pub enum ErrorCause {
         /// The reason that the client received.
         message: String,
     },
+    /// Its file exporter has not applied the latest change.
+    ExportRejected {
+        /// The exported prefix.
+        prefix: String,
+        /// What has failed.
+        reason: ExportFailure,
+    },
 }
 
 impl InstanceError {
@@ -126,7 +137,9 @@ impl InstanceError {
     #[must_use]
     pub fn describe(&self) -> String {
         match (&self.cause, self.count) {
-            (ErrorCause::WatchersEnded { .. }, _) | (_, 1) => self.reason(),
+            (ErrorCause::WatchersEnded { .. } | ErrorCause::ExportRejected { .. }, _) | (_, 1) => {
+                self.reason()
+            }
             (_, count) => format!("{} ({} times)", self.reason(), format::count(count)),
         }
     }
@@ -149,6 +162,9 @@ impl InstanceError {
             ErrorCause::WatchersEnded { message } => {
                 let watchers = format::plural(self.count, "watcher", "watchers");
                 format!("{watchers} ended with \"{message}\"")
+            }
+            ErrorCause::ExportRejected { prefix, reason } => {
+                format!("{} for {}", reason.describe(), escaped(prefix.as_bytes()))
             }
         }
     }
@@ -178,6 +194,9 @@ impl InstanceError {
             }
             ErrorCause::WatchersEnded { .. } => {
                 "If the application does not watch again by itself, restart it."
+            }
+            ErrorCause::ExportRejected { .. } => {
+                "The file exporter's log on that host has the details. Correct the keys, or roll back the change."
             }
         }
     }

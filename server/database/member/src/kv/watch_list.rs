@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use kvorum_core::watch::{WatcherKey, WatcherLag, WatcherStatus};
 use kvorum_telemetry::ClientOrigin;
@@ -17,6 +17,9 @@ use crate::state::watch_service::ended_watches::EndedWatch;
 const CLIENTS_MAX: usize = 1000;
 /// Reason in the last response of a watch that an administrator has canceled.
 const CANCEL_REASON: &str = "kvorum: an administrator has canceled this watch";
+/// Time for which a report waits for the responses to its pings, and the interval at which it looks for them.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(250);
+const CONFIRMATION_POLL: Duration = Duration::from_millis(10);
 
 /// ID of a watch on its member. Never reused, even across restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +67,8 @@ pub struct ClientWatch {
     pub client: Arc<ClientOrigin>,
     /// Interval, position and counters.
     pub status: WatcherStatus,
+    /// Main revision up to which the client has confirmed its events; `None` if it cannot confirm any.
+    pub confirmed_revision: Option<i64>,
     /// Time since its creation, in milliseconds.
     pub age_ms: u64,
 }
@@ -99,6 +104,21 @@ pub struct WatchList {
 }
 
 impl MemberHandle {
+    /// Pings the clients that have unconfirmed events, and waits briefly for their responses. A connection otherwise pings so
+    /// rarely that the latest change of a busy prefix would never be confirmed.
+    pub async fn confirm_deliveries(&self) {
+        let mut pending = Vec::new();
+        for service in self.shared.io_threads.watch_services().iter() {
+            pending.extend(service.lock().request_receipts());
+        }
+
+        let deadline = Instant::now() + CONFIRMATION_TIMEOUT;
+        while !pending.is_empty() && Instant::now() < deadline {
+            tokio::time::sleep(CONFIRMATION_POLL).await;
+            pending.retain(|receipt| receipt.is_pending());
+        }
+    }
+
     /// Returns the watching clients, and the `limit` watches that are furthest behind.
     #[must_use]
     pub fn watches(&self, limit: usize) -> WatchList {
@@ -126,6 +146,7 @@ impl MemberHandle {
                 .extend(status.watchers.into_iter().map(|status| ClientWatch {
                     id: self.watch_ref(hub, status.key),
                     client: streams.client(status.stream),
+                    confirmed_revision: streams.confirmed_revision(&status),
                     age_ms: now_ms.saturating_sub(status.created_ms),
                     status,
                 }));
@@ -182,6 +203,7 @@ impl MemberHandle {
         streams.wake();
 
         Some(ClientWatch {
+            confirmed_revision: streams.confirmed_revision(&status),
             id,
             client: streams.client(status.stream),
             age_ms: self.shared.clock.now_ms().saturating_sub(status.created_ms),

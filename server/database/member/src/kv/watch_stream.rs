@@ -233,7 +233,6 @@ impl WatchStream {
     fn take_frame(&mut self) -> Result<Option<WatchFrame>, Interrupted> {
         let mut streams = self.handle.watch_service.lock();
         if let Some(receipt) = &self.receipt
-            && !receipt.is_expected()
             && let Some(revision) = streams.hub.next_revision(self.id)
         {
             receipt.expect_from(revision);

@@ -66,7 +66,7 @@ fn apply(
             address: request.address.as_ref().map(|_| instance.address.clone()),
             user: instance.user.clone(),
             series: series.clone(),
-            kind: *kind,
+            kind: Dismissal::stored_kind(member, *kind),
             unix_ms: member.time().now.unix_ms(),
         };
         dismissals.retain(|old| {

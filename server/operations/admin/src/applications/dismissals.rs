@@ -76,13 +76,24 @@ impl Dismissal {
         Ok(())
     }
 
+    /// Returns the kind under which a failure is dismissed. Members of 0.6.0 know no exports, so until feature level 5 such a
+    /// dismissal ends with the exporter's next read.
+    pub(super) fn stored_kind(member: &MemberHandle, kind: AttemptKind) -> AttemptKind {
+        match kind {
+            AttemptKind::Export if member.feature_level().level < FeatureLevel::V0_7 => {
+                AttemptKind::Read
+            }
+            kind => kind,
+        }
+    }
+
     pub(super) fn covers(&self, user: &str, address: &str, series: Option<&str>) -> bool {
         self.user == user
             && self.address.as_ref().is_none_or(|own| own == address)
             && self.series.as_deref() == series
     }
 
-    /// Returns `true` if it hides failures of this kind. Reads and writes share a warning, and often a cause.
+    /// Returns `true` if it hides failures of this kind. All kinds but connections share a warning.
     pub(super) fn hides(&self, kind: AttemptKind) -> bool {
         (self.kind == AttemptKind::Connection) == (kind == AttemptKind::Connection)
     }
@@ -147,7 +158,7 @@ impl fmt::Display for Dismissal {
         let series = self.series.as_deref().unwrap_or(NONE);
         let kind = match self.kind {
             AttemptKind::Connection => "connection",
-            AttemptKind::Read => "read",
+            AttemptKind::Read | AttemptKind::Export => "read",
             AttemptKind::Write => "write",
         };
 

@@ -201,6 +201,7 @@ fn rejection(failing: &[&Instance], subject: &str) -> Option<HealthCheck> {
         AttemptKind::Connection => "connect",
         AttemptKind::Read => "read",
         AttemptKind::Write => "write",
+        AttemptKind::Export => "apply a change",
     };
     let certificate = first.certificate.as_ref();
     let certificate = certificate.map(|serial| format!(" with certificate {serial}"));

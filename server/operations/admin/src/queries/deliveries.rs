@@ -4,10 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use kvorum_admin_api::deliveries::{Deliveries, WatchedRange, WatchingInstance};
+use kvorum_admin_api::deliveries::{Deliveries, ExportReport, WatchedRange, WatchingInstance};
 use kvorum_admin_api::{ByteString, MemberReport};
 use kvorum_core::watch::WatcherStatus;
 use kvorum_member::{MemberHandle, REPORTED_KEY_BYTES_MAX};
+use kvorum_proto::prefix_range_end;
+use kvorum_telemetry::clients::instances::InstanceId;
 
 /// Number of open watches that are examined, those furthest behind first.
 const WATCHES_MAX: usize = 50_000;
@@ -40,24 +42,35 @@ impl Merged {
             None => (
                 None,
                 Reverse(instance.is_lagging),
+                instance.confirmed_revision,
                 instance.delivered_revision,
             ),
-            gone_ms => (gone_ms, Reverse(false), 0),
+            gone_ms => (gone_ms, Reverse(false), None, 0),
         };
 
         let id = WatchingId {
             is_single_key: range.1.is_empty(),
             range,
             user: new.user.clone(),
-            address: new.address.parse().ok(),
+            address: new.address.parse().ok().as_ref().map(IpAddr::to_canonical),
         };
         let known = self.instances.remove(&id);
-        let watches = new.watches + known.as_ref().map_or(0, |known| known.watches);
+        let both = || known.iter().chain([&new]);
+        let watches = both().map(|instance| instance.watches).sum();
+        let exports = both()
+            .flat_map(|instance| instance.exports.clone())
+            .collect();
         let kept = known
             .filter(|known| rank(known) <= rank(&new))
             .unwrap_or(new);
-        self.instances
-            .insert(id, WatchingInstance { watches, ..kept });
+        self.instances.insert(
+            id,
+            WatchingInstance {
+                watches,
+                exports,
+                ..kept
+            },
+        );
     }
 
     /// Adds a watch of this member. It never keeps more than the report has room for, however many watches there are.
@@ -66,6 +79,7 @@ impl Merged {
         user: &str,
         address: IpAddr,
         status: &WatcherStatus,
+        confirmed_revision: Option<i64>,
         gone_ms: Option<u64>,
     ) {
         if status.first_key.len().max(status.range_end.len()) > REPORTED_KEY_BYTES_MAX {
@@ -79,9 +93,11 @@ impl Merged {
             watches: gone_ms.is_none().into(),
             start_revision: status.first_revision,
             delivered_revision: status.sent_revision,
+            confirmed_revision,
             is_lagging: status.is_lagging,
             buffered_bytes: status.lag.bytes,
             gone_ms,
+            exports: Vec::new(),
         };
         self.add(
             (status.first_key.to_vec(), status.range_end.to_vec()),
@@ -91,6 +107,25 @@ impl Merged {
         if self.instances.len() > INSTANCES_MAX {
             self.instances.pop_last();
             self.is_truncated = true;
+        }
+    }
+
+    /// Adds the report of a file exporter to the open watch of its instance.
+    fn add_export(&mut self, instance: InstanceId, prefix: String, report: ExportReport) {
+        let end = prefix_range_end(prefix.as_bytes()).unwrap_or_default();
+        let id = WatchingId {
+            is_single_key: false,
+            range: (prefix.into_bytes(), end),
+            user: instance.user,
+            address: Some(instance.address),
+        };
+
+        if let Some(watch) = self
+            .instances
+            .get_mut(&id)
+            .filter(|watch| watch.gone_ms.is_none())
+        {
+            watch.exports.push(report);
         }
     }
 
@@ -117,17 +152,34 @@ impl Merged {
 }
 
 /// Returns the open and the ended watches of this member.
-pub(crate) fn report(member: &MemberHandle) -> Deliveries {
+pub(crate) async fn report(member: &MemberHandle) -> Deliveries {
+    member.confirm_deliveries().await;
+
     let list = member.watches(WATCHES_MAX);
     let mut merged = Merged::default();
     for watch in &list.watches {
         if let Some(address) = watch.client.address {
-            merged.add_watch(&watch.client.user, address, &watch.status, None);
+            merged.add_watch(
+                &watch.client.user,
+                address,
+                &watch.status,
+                watch.confirmed_revision,
+                None,
+            );
         }
     }
     for watch in member.ended_watches() {
         let gone_ms = u64::try_from(watch.ended.elapsed().as_millis()).unwrap_or(u64::MAX);
-        merged.add_watch(&watch.user, watch.address, &watch.status, Some(gone_ms));
+        merged.add_watch(
+            &watch.user,
+            watch.address,
+            &watch.status,
+            watch.confirmed_revision,
+            Some(gone_ms),
+        );
+    }
+    for (instance, prefix, report) in member.telemetry().instances().exports() {
+        merged.add_export(instance, prefix, report);
     }
 
     let is_complete = list.total <= WATCHES_MAX as u64 && !merged.is_truncated;
@@ -193,7 +245,7 @@ mod tests {
 
         let mut merged = Merged::default();
         for status in leaked.chain([status("b/".to_owned(), "b0")]) {
-            merged.add_watch("app", IpAddr::from([10, 0, 0, 1]), &status, None);
+            merged.add_watch("app", IpAddr::from([10, 0, 0, 1]), &status, None, None);
             assert!(merged.instances.len() <= INSTANCES_MAX);
         }
 

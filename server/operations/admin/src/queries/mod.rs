@@ -220,7 +220,7 @@ async fn serve_locally(
             PrefixUsage::reply(usage.await.map_err(|error| error.to_string())?)
         }
         MemberQuery::Watches => Watches::reply(watches::report(handle)),
-        MemberQuery::WatchDeliveries => WatchDeliveries::reply(deliveries::report(handle)),
+        MemberQuery::WatchDeliveries => WatchDeliveries::reply(deliveries::report(handle).await),
         MemberQuery::CancelWatch(CancelWatch { id }) => {
             CancelWatch::reply(watches::cancel(handle, &id))
         }

@@ -1,51 +1,105 @@
 //! To which of the watching instances a change was delivered.
 
-use kvorum_admin_api::deliveries::{GONE_RETENTION_MS, WatchedRange, WatchingInstance};
+use kvorum_admin_api::deliveries::{
+    ExportFailure, ExportReport, GONE_RETENTION_MS, WatchedRange, WatchingInstance,
+};
 use kvorum_admin_api::{ByteString, WatchSummary, format};
 
 use super::cluster::describe_range;
 use crate::components::status::Status;
 use crate::sort::sort_by_key;
 
-/// The limit of the word, for a tooltip.
-pub const DELIVERED_HELP: &str = "Delivered means that the member has passed the change to the connection. Whether the \
-    program has used it is unknown.";
+/// The limit of the words, for a tooltip.
+pub const DELIVERED_HELP: &str = "Delivered means that the client has responded after the change was sent. Only a file \
+    exporter reports whether it has applied or rejected the change.";
 
 /// Where a change is on its way to an instance, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Progress {
+    /// A file exporter has not applied it.
+    Rejected,
     /// The watch ended before the change was sent.
     Missed,
     Behind,
-    /// The watch has ended since. The change may have been in the buffers of a dead connection.
+    /// The watch ended after the change was sent, and before the client confirmed it.
+    GoneUnconfirmed,
+    /// The watch has ended since.
     Gone,
     Sending,
+    /// It was sent to a client that cannot confirm it.
+    Unknown,
+    /// A file exporter has it, and has not reported the result yet.
+    Applying,
     Delivered,
+    Applied,
     /// The watch begins after the change, so the instance must read it by itself.
     StartedLater,
 }
 
 impl Progress {
-    const fn of(instance: &WatchingInstance, revision: i64) -> Self {
+    fn of(range: &WatchedRange, instance: &WatchingInstance, revision: i64) -> Self {
+        let delivery = Self::of_watch(instance, revision);
+        let of_exporter = |report: &ExportReport| match reported_revision(range, report, revision) {
+            at if at > report.revision && delivery < Self::Unknown => delivery,
+            at if at > report.revision => Self::Applying,
+            at if at < report.first_revision => Self::StartedLater,
+            at if report.failure_at(at).is_some() => Self::Rejected,
+            _ => Self::Applied,
+        };
+        instance
+            .exports
+            .iter()
+            .map(of_exporter)
+            .min()
+            .unwrap_or(delivery)
+    }
+
+    fn of_watch(instance: &WatchingInstance, revision: i64) -> Self {
         let is_later = instance.start_revision > revision;
         let is_sent = instance.delivered_revision >= revision;
-        match instance.gone_ms {
-            Some(_) if is_later || is_sent => Self::Gone,
-            Some(_) => Self::Missed,
-            None if is_later => Self::StartedLater,
-            None if is_sent => Self::Delivered,
-            None if instance.is_lagging => Self::Behind,
-            None => Self::Sending,
+        let is_confirmed = instance
+            .confirmed_revision
+            .map(|confirmed| confirmed >= revision);
+
+        match (instance.gone_ms, is_confirmed) {
+            (Some(_), _) if is_later => Self::Gone,
+            (Some(_), _) if !is_sent => Self::Missed,
+            (Some(_), Some(false)) => Self::GoneUnconfirmed,
+            (Some(_), _) => Self::Gone,
+            (None, _) if is_later => Self::StartedLater,
+            (None, Some(true)) if is_sent => Self::Delivered,
+            (None, None) if is_sent => Self::Unknown,
+            (None, _) if instance.is_lagging && !is_sent => Self::Behind,
+            (None, _) => Self::Sending,
         }
     }
 
     const fn level(self) -> &'static str {
         match self {
-            Self::Missed | Self::Behind | Self::Gone => "warning",
-            Self::Delivered => "good",
-            Self::Sending | Self::StartedLater => "unknown",
+            Self::Rejected | Self::Missed | Self::Behind | Self::GoneUnconfirmed | Self::Gone => {
+                "warning"
+            }
+            Self::Delivered | Self::Applied => "good",
+            Self::Sending | Self::Unknown | Self::Applying | Self::StartedLater => "unknown",
         }
     }
+}
+
+/// Returns the revision under which a report has the result of a change. For the latest change, that is the exporter's present
+/// state, which may be due to a later attempt or a restart.
+fn reported_revision(range: &WatchedRange, report: &ExportReport, revision: i64) -> i64 {
+    match &range.latest {
+        Some(latest) if latest.revision <= revision => revision.max(report.revision),
+        _ => revision,
+    }
+}
+
+/// Returns `true` if an instance has left, and may lack the change at `revision`.
+pub fn has_left_without(instance: &WatchingInstance, revision: i64) -> bool {
+    matches!(
+        Progress::of_watch(instance, revision),
+        Progress::Missed | Progress::GoneUnconfirmed
+    )
 }
 
 /// Formats what is watched, as in the table of watches.
@@ -69,18 +123,26 @@ pub fn covers(range: &WatchedRange, key: &[u8]) -> bool {
 /// Returns the instances with their status for the change at `revision`, those that lack it first.
 pub fn instances(range: &WatchedRange, revision: i64) -> Vec<(&WatchingInstance, Status)> {
     let mut instances = Vec::from_iter(&range.instances);
-    sort_by_key(&mut instances, |instance| Progress::of(instance, revision));
+    sort_by_key(&mut instances, |instance| {
+        Progress::of(range, instance, revision)
+    });
 
     let instances = instances.into_iter();
     instances
-        .map(|instance| (instance, status(instance, revision)))
+        .map(|instance| (instance, status(range, instance, revision)))
         .collect()
 }
 
-fn status(instance: &WatchingInstance, revision: i64) -> Status {
-    let progress = Progress::of(instance, revision);
+fn status(range: &WatchedRange, instance: &WatchingInstance, revision: i64) -> Status {
+    let progress = Progress::of(range, instance, revision);
     let gone = format::duration(instance.gone_ms.unwrap_or_default());
     let text = match progress {
+        Progress::Rejected => {
+            let mut reports = instance.exports.iter();
+            let failure = reports
+                .find_map(|report| report.failure_at(reported_revision(range, report, revision)));
+            format!("Rejected: {}", failure.map_or("", ExportFailure::describe))
+        }
         Progress::Missed => format!("Not delivered: gone for {gone}"),
         Progress::Behind if instance.buffered_bytes > 0 => {
             format!(
@@ -89,8 +151,12 @@ fn status(instance: &WatchingInstance, revision: i64) -> Status {
             )
         }
         Progress::Behind => "Not delivered: behind".to_owned(),
+        Progress::GoneUnconfirmed => format!("Unknown: gone for {gone}, without a response"),
         Progress::Gone => format!("Gone for {gone}; it left after this change"),
-        Progress::Sending => "Being sent".to_owned(),
+        Progress::Sending => "Sending".to_owned(),
+        Progress::Unknown => "Unknown: sent, but it cannot confirm".to_owned(),
+        Progress::Applying => "Applying".to_owned(),
+        Progress::Applied => "Applied".to_owned(),
         Progress::Delivered => "Delivered".to_owned(),
         Progress::StartedLater => "Began to watch after it".to_owned(),
     };
@@ -106,11 +172,12 @@ pub fn summary(range: &WatchedRange, revision: i64, is_complete: bool) -> Status
         range
             .instances
             .iter()
-            .map(|instance| Progress::of(instance, revision)),
+            .map(|instance| Progress::of(range, instance, revision)),
     );
     let count =
         |wanted: Progress| all.iter().filter(|progress| **progress == wanted).count() as u64;
-    let (delivered, later) = (count(Progress::Delivered), count(Progress::StartedLater));
+    let (applied, later) = (count(Progress::Applied), count(Progress::StartedLater));
+    let delivered = applied + count(Progress::Delivered);
     let due = all.len() as u64 - later;
 
     let instances = format::plural(due, "instance", "instances");
@@ -120,9 +187,19 @@ pub fn summary(range: &WatchedRange, revision: i64, is_complete: bool) -> Status
         _ if delivered == due => instances,
         _ => format!("{} of {instances}", format::count(delivered)),
     };
+    if applied > 0 && applied == delivered {
+        text += " applied it";
+    }
     for (count, state) in [
+        (count(Progress::Rejected), "rejected"),
         (count(Progress::Behind), "behind"),
-        (count(Progress::Missed) + count(Progress::Gone), "gone"),
+        (
+            count(Progress::Missed) + count(Progress::GoneUnconfirmed) + count(Progress::Gone),
+            "gone",
+        ),
+        (count(Progress::Sending), "sending"),
+        (count(Progress::Applying), "applying"),
+        (count(Progress::Unknown), "unknown"),
         (if due > 0 { later } else { 0 }, "began later"),
     ] {
         if count > 0 {
@@ -153,7 +230,7 @@ pub fn describe_known_time(known_ms: u64) -> String {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use kvorum_admin_api::deliveries::LatestChange;
+    use kvorum_admin_api::deliveries::{ExportRejection, LatestChange};
 
     use super::*;
     use crate::text::bytes;
@@ -169,6 +246,7 @@ pub(super) mod tests {
             watches: (!is_gone).into(),
             start_revision,
             delivered_revision,
+            confirmed_revision: Some(delivered_revision),
             is_lagging: delivered_revision < 9,
             gone_ms: is_gone.then_some(120_000),
             ..WatchingInstance::default()
@@ -206,7 +284,7 @@ pub(super) mod tests {
                 &[delivered, (1, 9, false)],
                 true,
                 "unknown",
-                "1 of 2 instances",
+                "1 of 2 instances, 1 sending",
             ),
             (
                 &[delivered, (1, 12, true)],
@@ -224,6 +302,65 @@ pub(super) mod tests {
             let status = summary(&range("/a/", instances), 10, is_complete);
             assert_eq!((status.level, &*status.text), (level, text));
         }
+    }
+
+    /// Returns the level and the text of the only instance of a range.
+    fn state(range: &WatchedRange, revision: i64) -> String {
+        let (_, status) = &instances(range, revision)[0];
+        format!("{}: {}", status.level, status.text)
+    }
+
+    #[test]
+    fn sent_change_is_not_delivered_until_the_client_responds() {
+        for (confirmed_revision, is_gone, expected) in [
+            (Some(10), false, "good: Delivered"),
+            (Some(9), false, "unknown: Sending"),
+            (None, false, "unknown: Unknown: sent, but it cannot confirm"),
+            (
+                Some(9),
+                true,
+                "warning: Unknown: gone for 2 min, without a response",
+            ),
+        ] {
+            let mut range = range("/a/", &[(1, 10, is_gone)]);
+            range.instances[0].confirmed_revision = confirmed_revision;
+            assert_eq!(state(&range, 10), expected);
+            assert_eq!(has_left_without(&range.instances[0], 10), is_gone);
+        }
+    }
+
+    #[test]
+    fn exporter_keeps_its_rejection_of_an_earlier_change() {
+        let exporter = |first_revision, revision, rejected| {
+            let mut range = range("/a/", &[(1, 12, false)]);
+            range.instances[0].exports = vec![ExportReport {
+                exporter_id: 1,
+                first_revision,
+                revision,
+                rejections: vec![ExportRejection {
+                    first_revision: rejected,
+                    last_revision: rejected,
+                    reason: ExportFailure::Check,
+                }],
+            }];
+            range
+        };
+        let rejected = "warning: Rejected: the check failed";
+
+        let recovered = exporter(5, 10, 7);
+        assert_eq!(state(&recovered, 4), "unknown: Began to watch after it");
+        assert_eq!(state(&recovered, 7), rejected);
+        assert_eq!(state(&recovered, 10), "good: Applied");
+        assert_eq!(summary(&recovered, 10, true).text, "1 instance applied it");
+        assert_eq!(
+            summary(&recovered, 7, true).text,
+            "0 of 1 instance, 1 rejected"
+        );
+
+        assert_eq!(state(&exporter(5, 9, 7), 10), "unknown: Applying");
+        // It was restarted after the latest change, or has succeeded in a later attempt.
+        assert_eq!(state(&exporter(12, 12, 12), 10), rejected);
+        assert_eq!(state(&exporter(5, 12, 10), 10), "good: Applied");
     }
 
     #[test]

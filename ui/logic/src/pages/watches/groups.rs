@@ -132,7 +132,7 @@ fn add_delivery(
     let is_wanted = instances
         .iter()
         .any(|(instance, _)| match instance.gone_ms {
-            Some(_) => instance.delivered_revision < latest.revision,
+            Some(_) => delivery::has_left_without(instance, latest.revision),
             None => range.range_end.is_some(),
         });
     if is_wanted && !rows.iter().any(|row| row.name == name) {
@@ -192,7 +192,11 @@ fn instance_part(instance: &WatchingInstance, status: Status, watches: &[Row]) -
         watches: instance.watches,
         position: format!(
             "up to revision {} · via {}",
-            format::signed(instance.delivered_revision),
+            format::signed(
+                instance
+                    .confirmed_revision
+                    .unwrap_or(instance.delivered_revision)
+            ),
             instance.member_name
         ),
         problem: own

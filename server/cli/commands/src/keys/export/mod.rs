@@ -58,7 +58,7 @@ impl ExportArgs {
 
         let selection = Selection::new(self.prefix.as_deref().unwrap_or_default(), &self.exclude)?;
         if self.follow.follow {
-            self.follow.run(&selection, dir, &self.cluster)?;
+            self.follow.run(selection, dir, &self.cluster)?;
             return Ok(String::new());
         }
         self.write_directory(&selection, dir)

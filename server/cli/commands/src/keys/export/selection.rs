@@ -6,13 +6,19 @@ use std::os::unix::ffi::OsStrExt as _;
 use anyhow::{Result, ensure};
 use kvorum_admin_api::display::escaped;
 use kvorum_key_files::is_hidden;
+use kvorum_proto::mvccpb::KeyValue;
 
 use crate::UsageError;
 
 /// Longest name of one file or directory on Linux, in bytes.
 const PART_BYTES_MAX: usize = 255;
+/// Longest path that a file exporter writes, in bytes. It leaves space for the folder's own path, and limits the depth.
+pub(super) const PATH_BYTES_MAX: usize = 1024;
+/// Directory that a file system keeps in its root, which may be the exported folder.
+pub(super) const LOST_AND_FOUND: &[u8] = b"lost+found";
 
 /// A folder of keys without the exclusions.
+#[derive(Clone)]
 pub(super) struct Selection {
     pub(super) prefix: Vec<u8>,
     excluded: Vec<Vec<u8>>,
@@ -59,6 +65,31 @@ impl Selection {
         let name = key.strip_prefix(self.prefix.as_slice())?;
         (!self.excluded.iter().any(covers)).then_some(name)
     }
+
+    /// Returns `true` if a file exporter writes this key.
+    pub(super) fn is_file(&self, kv: &KeyValue) -> bool {
+        let name = self.name(&kv.key);
+        name.is_some_and(|name| reason_to_skip(name, kv.lease).is_none())
+    }
+
+    /// Returns `true` if a file exporter would write a key to this path.
+    pub(super) fn can_be_file(&self, name: &[u8]) -> bool {
+        self.is_file(&KeyValue {
+            key: [&self.prefix[..], name].concat().into(),
+            ..KeyValue::default()
+        })
+    }
+}
+
+/// Returns why a file exporter writes no file for a key.
+pub(super) fn reason_to_skip(name: &[u8], lease: i64) -> Option<&'static str> {
+    let too_long = (name.len() > PATH_BYTES_MAX).then_some("its name is too long");
+    let is_reserved = name.split(|byte| *byte == b'/').next() == Some(LOST_AND_FOUND);
+    let reserved = is_reserved.then_some("its name belongs to the file system");
+    omission(name, lease)
+        .or(invalid_name(name))
+        .or(too_long)
+        .or(reserved)
 }
 
 /// Returns why an import of the directory would leave this key alone. The export then does the same.

@@ -26,6 +26,8 @@ pub struct EndedWatch {
     pub address: IpAddr,
     /// Its last state.
     pub status: WatcherStatus,
+    /// Main revision up to which the client had confirmed its events; `None` if it could not confirm any.
+    pub confirmed_revision: Option<i64>,
     /// Time at which it ended.
     pub ended: Instant,
 }
@@ -35,7 +37,13 @@ pub struct EndedWatch {
 pub(crate) struct EndedWatches(BTreeMap<(String, IpAddr), Vec<EndedWatch>>);
 
 impl EndedWatches {
-    pub(crate) fn record(&mut self, client: &ClientOrigin, status: WatcherStatus, now: Instant) {
+    pub(crate) fn record(
+        &mut self,
+        client: &ClientOrigin,
+        status: WatcherStatus,
+        confirmed_revision: Option<i64>,
+        now: Instant,
+    ) {
         let is_short = status.first_key.len().max(status.range_end.len()) <= REPORTED_KEY_BYTES_MAX;
         let Some(address) = client.address.filter(|_| is_short) else {
             return;
@@ -60,6 +68,7 @@ impl EndedWatches {
                 range_end: Bytes::copy_from_slice(&status.range_end),
                 ..status
             },
+            confirmed_revision,
             ended: now,
         });
 
@@ -119,10 +128,15 @@ mod tests {
     fn one_instance_displaces_neither_its_folders_nor_others() {
         let (mut ended, now) = (EndedWatches::default(), Instant::now());
         for number in [1, 2, 2] {
-            ended.record(&client(number), status("config/".into(), "config0"), now);
+            ended.record(
+                &client(number),
+                status("config/".into(), "config0"),
+                None,
+                now,
+            );
         }
         for lock in 0..10_000 {
-            ended.record(&client(2), status(format!("locks/{lock}"), ""), now);
+            ended.record(&client(2), status(format!("locks/{lock}"), ""), None, now);
         }
 
         let folders = ended
@@ -138,7 +152,7 @@ mod tests {
         let (mut ended, start) = (EndedWatches::default(), Instant::now());
         for number in (0..600).rev() {
             let now = start + Duration::from_secs(600 - u64::from(number));
-            ended.record(&client(number), status("a".into(), "b"), now);
+            ended.record(&client(number), status("a".into(), "b"), None, now);
         }
 
         let kept = Vec::from_iter(ended.recent(start).map(|watch| Some(watch.address)));

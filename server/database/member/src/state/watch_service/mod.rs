@@ -12,7 +12,9 @@ use std::time::Instant;
 use ended_watches::EndedWatches;
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::backend::BackendError;
-use kvorum_core::watch::{EventBatch, HistoryReader, StreamId, WatchHub, WatchResponseHeader};
+use kvorum_core::watch::{
+    EventBatch, HistoryReader, StreamId, WatchHub, WatchResponseHeader, WatcherStatus,
+};
 use kvorum_telemetry::ClientOrigin;
 use parking_lot::{Mutex, MutexGuard};
 use read_receipt::ReadReceipt;
@@ -61,8 +63,33 @@ impl HubWithStreams {
     fn record_ended(&mut self) {
         for status in self.hub.take_ended() {
             let client = self.client(status.stream);
-            self.ended.record(&client, status, Instant::now());
+            let confirmed_revision = self.confirmed_revision(&status);
+            self.ended
+                .record(&client, status, confirmed_revision, Instant::now());
         }
+    }
+
+    /// Returns the main revision up to which the client has confirmed the events of a watcher, if it can confirm any.
+    pub(crate) fn confirmed_revision(&self, status: &WatcherStatus) -> Option<i64> {
+        let receipt = self.open.get(&status.stream)?.receipt.as_ref()?;
+        receipt.confirmed_revision(status.sent_revision)
+    }
+
+    /// Makes the connections ping the clients that have unconfirmed events. Returns the receipts that are about to arrive.
+    pub(crate) fn request_receipts(&self) -> Vec<Arc<ReadReceipt>> {
+        let mut pending = Vec::new();
+        for stream in self.open.values() {
+            let Some(receipt) = &stream.receipt else {
+                continue;
+            };
+
+            // The stream runs in the task of its connection.
+            if receipt.request() {
+                stream.wake.notify_one();
+            }
+            pending.extend(receipt.is_pending().then(|| Arc::clone(receipt)));
+        }
+        pending
     }
 
     /// Returns the client of a stream.

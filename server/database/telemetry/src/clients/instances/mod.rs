@@ -3,6 +3,7 @@
 //! A listener reports through one [`ClientConnection`] for each connection. A client usually dials all members, so one member's
 //! table cannot tell whether an instance is failing: [`merge`] decides that from the reports of all.
 
+mod exports;
 mod record;
 mod table;
 mod verdict;
@@ -14,6 +15,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
+use kvorum_admin_api::deliveries::ExportReport;
 pub use kvorum_admin_api::instances::{AttemptKind, ErrorCause, UnidentifiedReason};
 use parking_lot::Mutex;
 
@@ -76,6 +78,21 @@ impl Instances {
     pub fn reject_unidentified(&self, address: IpAddr, reason: UnidentifiedReason) {
         let mut table = self.0.table.lock();
         table.add_unidentified(address.to_canonical(), reason, self.now_ms());
+    }
+
+    /// Records the report of a file exporter for a prefix.
+    pub fn add_export(&self, user: &str, address: IpAddr, prefix: &str, report: &ExportReport) {
+        let id = InstanceId::new(user, address, None);
+        self.0
+            .table
+            .lock()
+            .add_export(id, prefix, report, self.now_ms());
+    }
+
+    /// Returns the instance, the prefix and the latest report of each file exporter that uses this member.
+    #[must_use]
+    pub fn exports(&self) -> Vec<(InstanceId, String, ExportReport)> {
+        self.0.table.lock().exports(self.now_ms())
     }
 
     /// Returns `true` if an instance may be failing: it was rejected recently, and has not succeeded here since.

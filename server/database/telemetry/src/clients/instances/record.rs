@@ -4,8 +4,11 @@
 
 use std::mem::discriminant;
 
+use kvorum_admin_api::deliveries::ExportReport;
 use kvorum_admin_api::instances::{AttemptKind, ErrorCause};
 use serde::{Deserialize, Serialize};
+
+use super::exports::{ExportState, Exporters};
 
 /// Time without a rejection after which a series of them has ended.
 pub(super) const PAUSE_MS: i64 = 5 * 60_000;
@@ -48,6 +51,11 @@ pub(super) struct Record {
     connection: Attempts,
     read: Attempts,
     write: Attempts,
+    /// Members of 0.6.0 ignore it, and could not decode its cause in another field.
+    #[serde(default)]
+    export: Attempts,
+    #[serde(skip)]
+    pub(super) exporters: Exporters,
     /// Latest error that counts neither way.
     other_error: Option<RecordedError>,
 }
@@ -77,6 +85,7 @@ impl Record {
             AttemptKind::Connection => &self.connection,
             AttemptKind::Read => &self.read,
             AttemptKind::Write => &self.write,
+            AttemptKind::Export => &self.export,
         }
     }
 
@@ -85,6 +94,7 @@ impl Record {
             AttemptKind::Connection => &mut self.connection,
             AttemptKind::Read => &mut self.read,
             AttemptKind::Write => &mut self.write,
+            AttemptKind::Export => &mut self.export,
         }
     }
 
@@ -120,6 +130,20 @@ impl Record {
         }
     }
 
+    pub(super) fn add_export(&mut self, prefix: &str, report: ExportReport, now_ms: i64) {
+        let outcome = match self.exporters.add(prefix, report, now_ms) {
+            ExportState::Rejected(reason) => {
+                let prefix = prefix.to_owned();
+                let cause = ErrorCause::ExportRejected { prefix, reason };
+                Outcome::Rejected(AttemptKind::Export, cause)
+            }
+            ExportState::Recovered => Outcome::Succeeded(AttemptKind::Export),
+            ExportState::Unchanged => Outcome::Neutral(None),
+        };
+        self.count_request(now_ms);
+        self.add(outcome, now_ms);
+    }
+
     /// Records `count` errors that count neither way.
     pub(super) fn note(&mut self, cause: ErrorCause, count: u64, now_ms: i64) {
         add_error(&mut self.other_error, cause, count, now_ms);
@@ -127,14 +151,14 @@ impl Record {
 
     /// Returns the latest error of each kind, and the latest one of no kind.
     pub(super) fn errors(&self) -> impl Iterator<Item = &RecordedError> + Clone {
-        let kinds = [&self.connection, &self.read, &self.write];
+        let kinds = [&self.connection, &self.read, &self.write, &self.export];
         let errors = kinds.map(|attempts| &attempts.error);
         errors.into_iter().chain([&self.other_error]).flatten()
     }
 
     /// Returns the times of the rejections that no success has followed on this member.
     pub(super) fn rejections(&self) -> impl Iterator<Item = i64> {
-        let kinds = [&self.connection, &self.read, &self.write].into_iter();
+        let kinds = [&self.connection, &self.read, &self.write, &self.export].into_iter();
         kinds.flat_map(|attempts| attempts.rejected_ms.iter().copied())
     }
 

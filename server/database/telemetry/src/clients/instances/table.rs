@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use kvorum_admin_api::deliveries::ExportReport;
 use kvorum_admin_api::instances::UnidentifiedReason;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -137,6 +138,37 @@ impl Table {
             count: 1 + earlier.map_or(0, |earlier| earlier.count),
             last_ms: now_ms,
         });
+    }
+
+    /// Records the report of a file exporter. `id` has no key, so the report counts for each credential with which that user
+    /// is connected from that address.
+    pub(super) fn add_export(
+        &mut self,
+        id: InstanceId,
+        prefix: &str,
+        report: &ExportReport,
+        now_ms: i64,
+    ) {
+        let own = self.rows.range(&id..).map(|(_, row)| row);
+        let own = own.take_while(|row| (&row.id.user, row.id.address) == (&id.user, id.address));
+        let mut rows = Vec::from_iter(own.filter(|row| row.record.lock().connections > 0).cloned());
+        if rows.is_empty() {
+            rows.push(self.row(id, now_ms));
+        }
+
+        for row in rows {
+            row.record.lock().add_export(prefix, report.clone(), now_ms);
+        }
+    }
+
+    pub(super) fn exports(&self, now_ms: i64) -> Vec<(InstanceId, String, ExportReport)> {
+        let mut exports = Vec::new();
+        for row in self.rows.values() {
+            for (prefix, report) in row.record.lock().exporters.current(now_ms) {
+                exports.push((row.id.clone(), prefix.to_owned(), report.clone()));
+            }
+        }
+        exports
     }
 
     pub(super) fn has_rejections(&self, now_ms: i64) -> bool {

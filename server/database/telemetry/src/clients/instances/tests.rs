@@ -1,5 +1,6 @@
 use std::net::Ipv4Addr;
 
+use kvorum_admin_api::deliveries::{ExportFailure, ExportRejection};
 use kvorum_admin_api::instances::{Instance, InstanceState};
 
 use super::record::{PAUSE_MS, SAMPLE_SPACING_MS};
@@ -292,4 +293,47 @@ fn connection_counts_for_the_credentials_of_its_requests() {
     assert_eq!(rows(), [row("rules", 0, 0), row("till", 0, 0)]);
     assert!(instances.has_rejections());
     assert_eq!(merge_unidentified(&[instances.report()], 0)[0].count, 1);
+}
+
+#[test]
+fn lasting_rejection_of_one_exporter_fails_its_instance_although_another_works() {
+    let report = |table: &mut Table, exporter_id, is_rejected: bool, now_ms| {
+        let rejection = ExportRejection {
+            first_revision: 4,
+            last_revision: 4,
+            reason: ExportFailure::Check,
+        };
+        let report = ExportReport {
+            exporter_id,
+            first_revision: 1,
+            revision: 4,
+            rejections: Vec::from_iter(is_rejected.then_some(rejection)),
+        };
+        table.add_export(
+            InstanceId::new("web", address(1), None),
+            "/f/",
+            &report,
+            now_ms,
+        );
+    };
+    let failure = |tables: &mut [Table; 2], now_ms| {
+        let reports = tables.each_mut().map(|table| table.report(now_ms));
+        let instances = merge(&reports, &|_, _| None, now_ms);
+        instances[0].failure.map(|failure| failure.kind)
+    };
+
+    // One working exporter shares the member of the failing one, and one uses another.
+    let mut tables = [Table::default(), Table::default()];
+    for now_ms in (0..=FAILING_AFTER_MS).step_by(15_000) {
+        report(&mut tables[1], 3, false, now_ms);
+        report(&mut tables[0], 1, true, now_ms + 1);
+        report(&mut tables[0], 2, false, now_ms + 2);
+        let expected = (now_ms == FAILING_AFTER_MS).then_some(AttemptKind::Export);
+        assert_eq!(failure(&mut tables, now_ms + 2), expected);
+    }
+
+    report(&mut tables[0], 1, false, 61_000);
+    assert_eq!(failure(&mut tables, 61_000), None);
+    assert_eq!(tables[0].exports(61_000).len(), 2);
+    assert_eq!(tables[0].exports(200_000), []);
 }

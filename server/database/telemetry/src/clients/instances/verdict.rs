@@ -1,6 +1,6 @@
 //! Merges the tables of all members, and decides which instances are failing.
 //!
-//! One rule decides: **an instance is failing if its connections, its reads or its writes were rejected repeatedly for a
+//! One rule decides: **an instance is failing if its connections, reads, writes or exports were rejected repeatedly for a
 //! minute, and none of that kind succeeded on any member.** That ends with a success of that kind, or five minutes after the
 //! last rejection.
 
@@ -16,10 +16,11 @@ use kvorum_admin_api::instances::{
 use super::record::{PAUSE_MS, Record, RecordedError};
 use super::table::{InstanceId, InstanceReport};
 
-const KINDS: [AttemptKind; 3] = [
+const KINDS: [AttemptKind; 4] = [
     AttemptKind::Connection,
     AttemptKind::Read,
     AttemptKind::Write,
+    AttemptKind::Export,
 ];
 /// Number of rejections that count as repeated, and the time that they must span.
 pub(super) const REJECTIONS_MIN: usize = 3;

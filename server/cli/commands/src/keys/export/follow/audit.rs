@@ -1,5 +1,6 @@
 //! Reports an exporter's reads to the cluster, which audits those of masked values as it does for a single export.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -12,13 +13,13 @@ use super::retry::Warning;
 use crate::client::{AdminClient, ClientError};
 
 /// Time after which the feed gets its turn again, to leave a member that has stopped responding.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Audit {
     prefix: String,
     user: Option<Credentials>,
     /// Address and client of the feed's member. Another one may lag, and lack the keys that were read.
-    member: Option<(String, AdminClient)>,
+    member: Option<(String, Arc<AdminClient>)>,
     /// Revision up to which the reads are reported.
     reported: i64,
     unsupported: Warning,
@@ -46,8 +47,13 @@ impl Audit {
             .as_ref()
             .filter(|member| known != Some(&member.address));
         if let Some(member) = other {
-            self.member = Some((member.address.clone(), self.client_of(member)));
+            self.member = Some((member.address.clone(), Arc::new(self.client_of(member))));
         }
+    }
+
+    /// Returns the client of the feed's member.
+    pub(super) fn member(&self) -> Option<Arc<AdminClient>> {
+        self.member.as_ref().map(|(_, client)| Arc::clone(client))
     }
 
     fn client_of(&self, member: &Endpoint) -> AdminClient {
@@ -68,9 +74,10 @@ impl Audit {
         let query = ExportAuditQuery {
             prefix: Some(self.prefix.clone()),
             after_revision: Some(self.reported),
+            report: None,
         };
         let response = timeout(
-            REPORT_TIMEOUT,
+            RESPONSE_TIMEOUT,
             client.notify(endpoints::AuditExport, &query),
         )
         .await;
@@ -86,7 +93,7 @@ impl Audit {
                     ..
                 },
             ) => {
-                let problem = "the server offers this client no audit log, so reads of masked values are not recorded";
+                let problem = "the server offers this client no audit log, so it records neither reads of masked values nor rejected changes";
                 self.unsupported.raise(problem.to_owned());
             }
             Err(error) => return Err(error.into()),

@@ -1,141 +1,82 @@
-//! The exported folder on disk, and the work directory beside it.
-//!
-//! ```text
-//! nginx/                  the current version, with the marker that shows who created it
-//! .nginx.kvorum/7         a new value
-//! .nginx.kvorum/8/        the next version, or an earlier one
-//! .nginx.kvorum/exec-due  exists from before a switch until --exec has succeeded
-//! ```
-//!
-//! A version consists of hard links, is synced, and then trades places with the current one. No file is ever modified.
+//! The exported folder. It is one directory for its whole life, so that watchers and mounts keep working. Its files are replaced
+//! by renames, and never modified.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
-use std::fs::{self, DirBuilder, File, Metadata, Permissions, TryLockError};
-use std::io::{self, ErrorKind, Write as _};
-use std::os::fd::AsRawFd as _;
+use std::fs::{File, Permissions};
+use std::io::{self, Read as _};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::{
-    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
-};
-use std::path::{Path, PathBuf};
-use std::rc::Rc;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use kvorum_admin_api::display::escaped;
+use kvorum_key_files::is_script;
 use kvorum_pki::safe_path;
-use rustix::fs::{Mode, OFlags, RenameFlags};
-use rustix::io::Errno;
-use rustix::process::{getegid, geteuid};
+use rustix::fs::OFlags;
+use rustix::process::geteuid;
 
-/// Empty file in each version. Its name is hidden, so no key can have it.
-const MARKER: &str = ".kvorum-export";
-const EXEC_DUE: &str = "exec-due";
-/// Time for which a replaced version stays, for the readers that have it open.
-const RETENTION: Duration = Duration::from_secs(10);
-/// Number of concurrent syncs. Each waits for the disk, which serves several with one flush.
-const SYNC_THREADS: usize = 16;
-/// Number of files and directories above which one sync of the whole file system is faster than a sync of each.
-const SINGLE_SYNCS_MAX: usize = 512;
-const SET_GROUP_ID: u32 = 0o2000;
-const WRITABLE_BY_OTHERS: u32 = 0o022;
+use super::access::Access;
+use super::dir::{Dir, Listing, Stamp, split};
+use super::error::Outdated;
+use super::update::{Update, discard_incoming, is_incoming};
+use super::work_dir::{Temporary, WRITABLE_BY_OTHERS, WorkDir};
+use crate::keys::export::selection::LOST_AND_FOUND;
 
-/// An open directory. Its paths go through the descriptor, so a user who may rename the directory cannot redirect root.
-struct Dir(File);
+/// File that the first update adds. Its name is hidden, so no key can have it. It is empty if the exporter has also created the
+/// folder.
+const MARKER: &[u8] = b".kvorum-export";
+/// Content of the marker in a folder whose owner and permissions someone else has chosen.
+const PREPARED: &[u8] = b"prepared\n";
 
-impl Dir {
-    /// Opens a directory in `parent` that only this user may change. Returns `None` if the name is anything else.
-    fn open_own(parent: &Self, name: &OsStr) -> io::Result<Option<Self>> {
-        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let dir = match rustix::fs::openat(&parent.0, name, flags, Mode::empty()) {
-            Err(Errno::NOTDIR | Errno::LOOP) => return Ok(None),
-            opened => File::from(opened?),
-        };
-
-        let metadata = dir.metadata()?;
-        let is_own =
-            metadata.uid() == geteuid().as_raw() && metadata.mode() & WRITABLE_BY_OTHERS == 0;
-        Ok(is_own.then_some(Self(dir)))
-    }
-
-    fn join(&self, name: impl AsRef<Path>) -> PathBuf {
-        Path::new(&format!("/proc/self/fd/{}", self.0.as_raw_fd())).join(name)
-    }
-}
-
-/// Identity of a file's content. All hard links of a file have the same.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Stamp {
-    inode: u64,
-    bytes: u64,
-    modified: (i64, i64),
-    mode: u32,
-    group: u32,
-}
-
-impl From<Metadata> for Stamp {
-    fn from(metadata: Metadata) -> Self {
-        Self {
-            inode: metadata.ino(),
-            bytes: metadata.len(),
-            modified: (metadata.mtime(), metadata.mtime_nsec()),
-            mode: metadata.mode(),
-            group: metadata.gid(),
-        }
-    }
-}
-
-/// The version that the folder has now, or had when this was opened. It has no files if the folder does not exist.
+/// The folder as it was when it was listed. It has no files if it does not exist.
 pub(super) struct Current {
     dir: Option<Dir>,
-    /// Everything but directories and the marker, by path.
-    pub(super) files: BTreeMap<Vec<u8>, Stamp>,
+    pub(super) listing: Listing,
 }
 
 impl Current {
-    fn path(&self, name: &[u8]) -> Option<PathBuf> {
-        Some(self.dir.as_ref()?.join(OsStr::from_bytes(name)))
+    /// Opens a file, unless it has changed since it had this stamp.
+    fn open(&self, path: &[u8], stamp: Stamp) -> Result<File> {
+        let file = self.dir.as_ref().and_then(|dir| dir.open_file(path).ok());
+        let has_stamp = |file: &File| {
+            file.metadata()
+                .is_ok_and(|found| Stamp::from(&found) == stamp)
+        };
+        Ok(file
+            .filter(has_stamp)
+            .ok_or_else(|| Outdated(escaped(path)))?)
     }
 }
 
-/// A file or directory in the work directory, which is deleted on drop.
-pub(super) struct Temporary {
-    work: Rc<Dir>,
-    name: String,
+/// Content of a file.
+pub(super) enum Content {
+    /// The folder has it.
+    Current(Stamp),
+    New {
+        value: Temporary,
+        is_script: bool,
+    },
 }
 
-impl Temporary {
-    fn path(&self) -> PathBuf {
-        self.work.join(&self.name)
-    }
-}
-
-impl Drop for Temporary {
-    fn drop(&mut self) {
-        // The next start deletes what remains.
-        let _ = remove(&self.path());
-    }
+/// All that the folder should have, by path.
+pub(super) struct Version<'a> {
+    pub(super) files: BTreeMap<&'a [u8], &'a Content>,
+    pub(super) dirs: BTreeSet<&'a [u8]>,
 }
 
 /// The exported folder, locked against other exporters.
 pub(super) struct Folder {
-    work_path: PathBuf,
-    name: OsString,
+    name: Vec<u8>,
     parent: Dir,
-    work: Rc<Dir>,
-    file_mode: u32,
-    dir_mode: u32,
-    /// Group that new files get.
-    group: u32,
-    last_number: u64,
-    /// Earlier versions, oldest first, with the time of their replacement.
-    replaced: VecDeque<(Instant, Temporary)>,
+    access: Access,
+    pub(super) work: WorkDir,
 }
 
 impl Folder {
-    /// Opens or prepares the folder at an absolute path. Needs no disk space if the folder exists.
-    pub(super) fn open(path: &Path, file_mode: u32) -> Result<Self> {
+    /// Opens the folder at an absolute path, which need not exist. Needs no disk space if an exporter has written it.
+    pub(super) fn open(path: &Path, access: Access) -> Result<Self> {
+        ensure!(Path::new("/proc/self/fd").exists(), "/proc must be mounted");
         let (parent_path, name) = path
             .parent()
             .zip(path.file_name())
@@ -146,263 +87,260 @@ impl Folder {
             OFlags::RDONLY | OFlags::DIRECTORY,
         )?);
         // Before anything is created beside a foreign directory.
-        open_current(&parent, name)?;
+        open_folder(&parent, name.as_bytes())?;
 
         let work_name = OsString::from_iter([OsStr::new("."), name, OsStr::new(".kvorum")]);
-        let work_path = parent_path.join(&work_name);
-        let work = lock_work_dir(&parent, &work_name)
+        let work_path = parent_path.join(work_name);
+        let work = WorkDir::open(&parent, &work_path, access)
             .with_context(|| format!("failed to use {}", work_path.display()))?;
 
-        // Whoever may read the files may enter the directories. A parent with the set-group-ID bit chooses their group.
-        let metadata = work.0.metadata()?;
-        let inherited = metadata.mode() & SET_GROUP_ID;
-        let dir_mode = 0o700 | file_mode | (file_mode & 0o044) >> 2 | inherited;
-        work.0.set_permissions(Permissions::from_mode(dir_mode))?;
-
         Ok(Self {
-            work_path,
-            name: name.to_owned(),
+            name: name.as_bytes().to_vec(),
             parent,
-            work: Rc::new(work),
-            file_mode,
-            dir_mode,
-            group: match inherited {
-                0 => getegid().as_raw(),
-                _ => metadata.gid(),
-            },
-            last_number: 0,
-            replaced: VecDeque::new(),
+            access,
+            work,
         })
     }
 
-    pub(super) fn exists(&self) -> Result<bool> {
-        Ok(open_current(&self.parent, &self.name)?.is_some())
+    /// Completes an update that was interrupted. After an error, the folder stays between two revisions until the next one.
+    pub(super) fn recover(&self) -> Result<()> {
+        let Some(dir) = open_folder(&self.parent, &self.name)? else {
+            return Ok(());
+        };
+
+        if let Some(saved) = self.work.read_update()? {
+            serde_json::from_slice::<Update>(&saved)?.complete(&dir, self.access)?;
+            self.work.end_update()?;
+        }
+        Ok(discard_incoming(&dir)?)
+    }
+
+    /// Returns `true` if an exporter has written the folder.
+    pub(super) fn is_written(&self) -> Result<bool> {
+        let dir = open_folder(&self.parent, &self.name)?;
+        Ok(dir.map(|dir| has_marker(&dir)).transpose()? == Some(true))
     }
 
     /// Lists the folder.
     pub(super) fn current(&self) -> Result<Current> {
-        ensure!(
-            fs::metadata(&self.work_path)?.ino() == self.work.0.metadata()?.ino(),
-            "its parent directory was replaced"
-        );
+        self.work.check_path()?;
 
-        let dir = open_current(&self.parent, &self.name)?;
-        let mut files = BTreeMap::new();
-        if let Some(dir) = &dir {
-            list(&dir.join("."), b"", &mut files)?;
-            files.remove(MARKER.as_bytes());
-        }
-        Ok(Current { dir, files })
+        let dir = open_folder(&self.parent, &self.name)?;
+        let listing = dir.as_ref().map(|dir| dir.list(is_ignored)).transpose()?;
+        Ok(Current {
+            dir,
+            listing: listing.unwrap_or_default(),
+        })
     }
 
-    /// Returns the stamp of the current file with this name, if it is what [`Self::write`] would write for `value`.
-    pub(super) fn find(&self, current: &Current, name: &[u8], value: &[u8]) -> Option<Stamp> {
-        let stamp = *current.files.get(name)?;
-        let is_candidate = stamp.bytes == value.len() as u64
-            && stamp.mode == rustix::fs::FileType::RegularFile.as_raw_mode() | self.file_mode
-            && stamp.group == self.group;
-
-        (is_candidate && fs::read(current.path(name)?).ok()? == value).then_some(stamp)
-    }
-
-    /// Writes a value for a later version.
-    pub(super) fn write(&mut self, value: &[u8]) -> io::Result<(Stamp, Temporary)> {
-        let temporary = self.temporary();
-        let mut file = self.create_file(&temporary.path())?;
-        file.write_all(value)?;
-        Ok((file.metadata()?.into(), temporary))
-    }
-
-    /// Builds a durable version. Each file is a new value, or else the current file of that name.
-    pub(super) fn build(
-        &mut self,
+    /// Returns the current file at `path` if it needs no change, or else keeps the value for a later update.
+    pub(super) fn content(
+        &self,
         current: &Current,
-        dirs: &BTreeSet<&[u8]>,
-        files: &[(&[u8], Option<&Temporary>)],
-    ) -> io::Result<Temporary> {
-        let version = self.temporary();
-        let root = version.path();
-        let below = |name: &[u8]| root.join(OsStr::from_bytes(name));
+        path: &[u8],
+        value: &[u8],
+    ) -> io::Result<Content> {
+        if let Some(stamp) = self.find(current, path, value) {
+            return Ok(Content::Current(stamp));
+        }
+
+        let is_script = is_script(value);
+        let (value, file) = self.work.write(value)?;
+        self.access.staged().set_on_file(&file, is_script)?;
+        Ok(Content::New { value, is_script })
+    }
+
+    fn find(&self, current: &Current, path: &[u8], value: &[u8]) -> Option<Stamp> {
+        let stamp = *current.listing.files.get(path)?;
+        let file = current.open(path, stamp).ok()?;
+        let (metadata, folder) = (
+            file.metadata().ok()?,
+            current.dir.as_ref()?.0.metadata().ok()?,
+        );
+        if !metadata.is_file() || metadata.len() != value.len() as u64 {
+            return None;
+        }
+
+        let mut found = Vec::with_capacity(value.len());
+        file.take(metadata.len()).read_to_end(&mut found).ok()?;
+        (found == value && self.access.is_set_on(&metadata, is_script(value), &folder))
+            .then_some(stamp)
+    }
+
+    /// Builds a copy of a version in the work directory.
+    pub(super) fn stage(&self, current: &Current, version: &Version<'_>) -> Result<Temporary> {
+        let staged = self.work.temporary();
+        let (work, name) = staged.location();
+        let root = work.create_dir(name)?;
+        self.access.staged().set_on_dir(&root.0)?;
 
         // In sorted order, a directory precedes those in it.
-        let mut unsynced = vec![root.clone()];
-        unsynced.extend(dirs.iter().map(|dir| below(dir)));
-        for dir in &unsynced {
-            DirBuilder::new().mode(0o700).create(dir)?;
-            fs::set_permissions(dir, Permissions::from_mode(self.dir_mode))?;
+        for (parent, name) in version.dirs.iter().copied().map(split) {
+            let dir = root.open_dir(parent)?.create_dir(name)?;
+            self.access.staged().set_on_dir(&dir.0)?;
         }
 
-        self.create_file(&root.join(MARKER))?;
-        unsynced.push(root.join(MARKER));
-        for (name, new) in files {
-            let source = new.map(Temporary::path).or_else(|| current.path(name));
-            fs::hard_link(source.ok_or(ErrorKind::NotFound)?, below(name))?;
-            unsynced.extend(new.map(Temporary::path));
-        }
+        let mut paths = Vec::from_iter(version.files.keys().copied());
+        paths.sort_by_key(|path| split(path));
+        for paths in paths.chunk_by(|one, other| split(one).0 == split(other).0) {
+            let (parent, _) = split(paths[0]);
+            let dir = root.open_dir(parent)?;
+            // The files of another owner are copied anyway.
+            let source = current.dir.as_ref().filter(|_| self.access.owner.is_none());
+            let source = source.and_then(|folder| folder.open_dir(parent).ok());
 
-        if unsynced.len() > SINGLE_SYNCS_MAX {
-            rustix::fs::syncfs(&self.work.0)?;
-        } else {
-            sync_each(&unsynced)?;
+            for path in paths {
+                let (_, name) = split(path);
+                match version.files[path] {
+                    Content::New { value, .. } => {
+                        let (work, value) = value.location();
+                        dir.link(name, work, value)?;
+                    }
+                    Content::Current(stamp) => {
+                        if !link_own(&dir, source.as_ref(), name, *stamp)? {
+                            copy(&dir, name, current.open(path, *stamp)?)?;
+                        }
+                    }
+                }
+            }
         }
-        Ok(version)
+        Ok(staged)
     }
 
-    /// Returns the path of a version for other processes.
-    pub(super) fn path_of(&self, version: &Temporary) -> PathBuf {
-        self.work_path.join(&version.name)
-    }
+    /// Makes the folder equal to a version, durably. Returns the stamps of the new files.
+    ///
+    /// With `needs_exec`, it first records that the command is due, so that no crash can lose it.
+    pub(super) fn update(
+        &self,
+        current: &Current,
+        version: &Version<'_>,
+        needs_exec: bool,
+    ) -> Result<Vec<(Vec<u8>, Stamp)>> {
+        let found = open_folder(&self.parent, &self.name)?;
+        let inode = |dir: &Option<Dir>| Some(dir.as_ref()?.0.metadata().ok()?.ino());
+        ensure!(
+            inode(&found) == inode(&current.dir),
+            Outdated("the folder".to_owned())
+        );
 
-    /// Makes a version the folder, atomically and durably.
-    pub(super) fn switch(&mut self, version: Temporary) -> Result<()> {
-        let flags = if self.exists()? {
-            RenameFlags::EXCHANGE
-        } else {
-            RenameFlags::NOREPLACE
+        let dir = self.parent.create_dir(&self.name)?;
+        let is_prepared = match dir.metadata(MARKER)? {
+            Some(marker) => marker.len() > 0,
+            None => found.is_some(),
         };
-        let (work, parent) = (&self.work.0, &self.parent.0);
-        match rustix::fs::renameat_with(work, &version.name, parent, &self.name, flags) {
-            Err(Errno::INVAL | Errno::NOSYS | Errno::XDEV | Errno::BUSY) => bail!(
-                "it cannot be replaced atomically; use a local file system, and a directory that is not a mount point"
-            ),
-            renamed => renamed?,
+        if !is_prepared {
+            self.access.set_on_dir(&dir.0)?;
+        }
+        if found.is_none() {
+            self.parent.0.sync_all()?;
         }
 
-        // From here on, the temporary name is that of the earlier version.
-        self.replaced.push_back((Instant::now(), version));
-        Ok(parent.sync_all()?)
-    }
-
-    /// Returns the time at which the oldest of the earlier versions is to be deleted.
-    pub(super) fn next_deletion(&self) -> Option<Instant> {
-        let (replaced, _) = self.replaced.front()?;
-        Some(*replaced + RETENTION)
-    }
-
-    /// Deletes the earlier versions that have been retained for long enough.
-    pub(super) fn delete_old_versions(&mut self) {
-        self.replaced
-            .retain(|(replaced, _)| replaced.elapsed() < RETENTION);
-    }
-
-    pub(super) fn is_exec_due(&self) -> bool {
-        self.work.join(EXEC_DUE).exists()
-    }
-
-    /// Records durably that the command has to run.
-    pub(super) fn set_exec_due(&self) -> io::Result<()> {
-        if !self.is_exec_due() {
-            self.create_file(&self.work.join(EXEC_DUE))?;
+        discard_incoming(&dir)?;
+        let mut update = Update::default();
+        let stamps = self.write_files(&dir, version, is_prepared, &mut update);
+        let stamps = stamps.inspect_err(|_| drop(discard_incoming(&dir)))?;
+        for path in removed(&current.listing, version) {
+            update.remove(path);
         }
-        self.work.0.sync_all()
+
+        self.work
+            .begin_update(&serde_json::to_vec(&update)?, needs_exec)?;
+        update.complete(&dir, self.access)?;
+        self.work.end_update()?;
+        Ok(stamps)
     }
 
-    /// Records that the command has run. After a power failure it may run again, which does no harm.
-    pub(super) fn clear_exec_due(&self) -> io::Result<()> {
-        fs::remove_file(self.work.join(EXEC_DUE))
-    }
-
-    fn temporary(&mut self) -> Temporary {
-        self.last_number += 1;
-        Temporary {
-            work: Rc::clone(&self.work),
-            name: self.last_number.to_string(),
+    fn write_files(
+        &self,
+        dir: &Dir,
+        version: &Version<'_>,
+        is_prepared: bool,
+        update: &mut Update,
+    ) -> Result<Vec<(Vec<u8>, Stamp)>> {
+        // It comes first, because files without it would make the folder a foreign one.
+        if !has_marker(dir)? {
+            let content = if is_prepared { PREPARED } else { b"" };
+            update.add_file(dir, MARKER, content, |file| {
+                self.access.staged().set_on_file(file, false)
+            })?;
         }
-    }
 
-    fn create_file(&self, path: &Path) -> io::Result<File> {
-        let mut options = File::options();
-        let file = options
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(path)?;
-
-        // Unlike the mode of a new file, this does not depend on the umask.
-        file.set_permissions(Permissions::from_mode(self.file_mode))?;
-        Ok(file)
+        let mut stamps = Vec::new();
+        for (path, content) in &version.files {
+            if let Content::New { value, is_script } = content {
+                let set_access = |file: &File| self.access.set_on_file(file, *is_script);
+                let stamp = update.add_file(dir, path, value.open()?, set_access);
+                let stamp = stamp.with_context(|| format!("failed to write {}", escaped(path)))?;
+                stamps.push((path.to_vec(), stamp));
+            }
+        }
+        update.sync_files(dir)?;
+        Ok(stamps)
     }
 }
 
-/// Opens the folder if it exists, and fails unless an exporter of this user has created it.
-fn open_current(parent: &Dir, name: &OsStr) -> Result<Option<Dir>> {
-    let dir = match Dir::open_own(parent, name) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        opened => opened?,
+/// Links a file of the folder into a staged directory. Returns `false` if the file has changed, if another user could change it,
+/// or if the folder is a mount point.
+fn link_own(staged: &Dir, source: Option<&Dir>, name: &[u8], stamp: Stamp) -> io::Result<bool> {
+    if source.is_none_or(|source| staged.link(name, source, name).is_err()) {
+        return Ok(false);
+    }
+
+    let linked = staged.metadata(name)?;
+    let is_own =
+        linked.is_some_and(|file| Stamp::from(&file) == stamp && file.uid() == geteuid().as_raw());
+    if !is_own {
+        staged.remove(name)?;
+    }
+    Ok(is_own)
+}
+
+fn copy(staged: &Dir, name: &[u8], mut file: File) -> io::Result<()> {
+    let mut copy = staged.create_file(name)?;
+    io::copy(&mut file, &mut copy)?;
+    copy.set_permissions(Permissions::from_mode(file.metadata()?.mode() & 0o755))
+}
+
+/// Returns the outermost paths that a version has no use for. The renames replace a file with a directory, and the reverse.
+fn removed<'a>(current: &'a Listing, version: &Version<'_>) -> Vec<&'a [u8]> {
+    let paths = current.files.keys().chain(&current.dirs).map(Vec::as_slice);
+    let is_removed = |path: &&[u8]| {
+        let (parent, _) = split(path);
+        (parent.is_empty() || version.dirs.contains(parent))
+            && !version.dirs.contains(path)
+            && !version.files.contains_key(path)
+    };
+    paths.filter(is_removed).collect()
+}
+
+/// Returns `true` for the entries of the folder that stand for no key.
+fn is_ignored(path: &[u8]) -> bool {
+    path == MARKER || path == LOST_AND_FOUND || is_incoming(path)
+}
+
+/// In a directory that several users may write, only the marker of its owner or of this user counts.
+fn has_marker(dir: &Dir) -> io::Result<bool> {
+    let folder = dir.0.metadata()?;
+    let is_trusted = |uid| {
+        folder.mode() & WRITABLE_BY_OTHERS == 0 || [geteuid().as_raw(), folder.uid()].contains(&uid)
     };
 
-    let dir = dir.filter(|dir| dir.join(MARKER).is_file()).context(
-        "it already exists, but was not created by --follow as this user, or other users may write it\n\
-         Move it away, or choose a new directory.",
-    )?;
+    let marker = dir.metadata(MARKER)?;
+    Ok(marker.is_some_and(|marker| marker.is_file() && is_trusted(marker.uid())))
+}
+
+/// Opens the folder if it exists, and fails unless it is empty or an exporter has written it.
+fn open_folder(parent: &Dir, name: &[u8]) -> Result<Option<Dir>> {
+    match parent.metadata(name)? {
+        None => return Ok(None),
+        Some(found) if found.is_symlink() => bail!("it is a link; use the real path"),
+        Some(_) => {}
+    }
+
+    let dir = parent.open_dir(name)?;
+    ensure!(
+        has_marker(&dir)? || dir.names()?.iter().all(|name| is_ignored(name)),
+        "it has files, but was not created by --follow\nEmpty it, or choose a new directory."
+    );
     Ok(Some(dir))
-}
-
-/// Creates or opens the work directory, locks it, and deletes the temporary files of an earlier run.
-fn lock_work_dir(parent: &Dir, name: &OsStr) -> Result<Dir> {
-    match rustix::fs::mkdirat(&parent.0, name, Mode::RWXU) {
-        Err(Errno::EXIST) => {}
-        created => created?,
-    }
-    let work = Dir::open_own(parent, name)?.context("another user owns it or may write it")?;
-
-    match work.0.try_lock() {
-        Err(TryLockError::WouldBlock) => bail!("another exporter is running"),
-        locked => locked?,
-    }
-
-    for entry in fs::read_dir(work.join(".")).context("/proc must be mounted")? {
-        let entry = entry?;
-        if entry.file_name().as_bytes().iter().all(u8::is_ascii_digit) {
-            remove(&entry.path())?;
-        }
-    }
-    Ok(work)
-}
-
-/// Syncs files and directories, of which there must be at least one.
-fn sync_each(paths: &[PathBuf]) -> io::Result<()> {
-    let sync = |share: &[PathBuf]| {
-        share
-            .iter()
-            .try_for_each(|path| File::open(path)?.sync_all())
-    };
-
-    thread::scope(|scope| {
-        let mut threads = Vec::new();
-        for share in paths.chunks(paths.len().div_ceil(SYNC_THREADS)) {
-            threads.push(thread::Builder::new().spawn_scoped(scope, move || sync(share))?);
-        }
-        threads
-            .into_iter()
-            .try_for_each(|thread| thread.join().expect("a sync does not panic"))
-    })
-}
-
-fn list(dir: &Path, prefix: &[u8], files: &mut BTreeMap<Vec<u8>, Stamp>) -> io::Result<()> {
-    // Collected first, so that a deep tree does not keep a descriptor open for each level.
-    let mut dirs = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        let name = [prefix, entry.file_name().as_bytes()].concat();
-        let metadata = entry.metadata()?;
-        if metadata.is_dir() {
-            dirs.push((entry.path(), name));
-        } else {
-            files.insert(name, metadata.into());
-        }
-    }
-
-    for (path, name) in dirs {
-        list(&path, &[&name[..], b"/"].concat(), files)?;
-    }
-    Ok(())
-}
-
-fn remove(path: &Path) -> io::Result<()> {
-    if path.symlink_metadata()?.is_dir() {
-        fs::remove_dir_all(path)
-    } else {
-        fs::remove_file(path)
-    }
 }
