@@ -22,7 +22,7 @@ use kvorum_tests::process::{TestDir, kvorum_bin, repo_path};
 use kvorum_tests::reference;
 use kvorum_tests::skip::{can_unshare_or_skip, program_or_skip};
 
-use crate::client_libraries::{build_go, python_with};
+use crate::client_libraries::{build_go, node_modules, python_with};
 
 /// Pages without a command to run.
 const PAGES_WITHOUT_COMMANDS: [&str; 26] = [
@@ -70,7 +70,7 @@ const TIMEOUT_S: &str = "300";
 /// - `stop_server` stops the page's first background job, and returns its exit status.
 /// - `wait_output TEXT` waits until a command of the page has printed this text.
 /// - `start_recipe` starts a member, and creates the application `shop` as `recipes/setup.md` does.
-/// - `slow_tier_only` ends the page, unless its Go and Python programs have been prepared.
+/// - `slow_tier_only` ends the page, unless its Go, Python and Node.js programs have been prepared.
 const RUNNER: &str = r#"
 exec 9>"$1"
 BASH_XTRACEFD=9 PS4='line $LINENO: '
@@ -286,7 +286,7 @@ for member in "${members[@]}"; do
     sleep 32 # Longer than the TTL.
     kill -CONT $member
     kill -0 $holder
-    if grep 'second holds the lock' ~/../output; then exit 1; fi
+    if grep -q 'second holds the lock' ~/../output; then exit 1; fi
     retry kvorum member can-restart --data-dir m1
 done
 ```
@@ -313,6 +313,9 @@ fn recipe_programs_succeed() {
     let Some(python) = python_with("python") else {
         return;
     };
+    let Some(modules) = program_or_skip("node").and_then(|_| node_modules()) else {
+        return;
+    };
     let python_dir = python.parent().expect("the interpreter is in a directory");
     let path = format!("{}:{}", python_dir.display(), tools.display());
 
@@ -326,6 +329,8 @@ fn recipe_programs_succeed() {
             return;
         }
 
+        // Node.js also looks for modules above the working directory.
+        symlink(&modules, dir.path().join("node_modules")).expect("the link is new");
         fs::write(dir.path().join("slow-tier"), "").expect("the test directory is writable");
         assert_page_succeeds(dir.path(), &page, &text, OsStr::new(&path));
     }
