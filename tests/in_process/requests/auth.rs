@@ -224,18 +224,6 @@ async fn enforces_key_permissions() {
         denied
     );
 
-    assert_eq!(
-        handle.store().key_history(&user, b"r/a", i64::MAX, 1).err(),
-        None
-    );
-    assert_eq!(
-        handle
-            .store()
-            .key_history(&user, b"secret", i64::MAX, 1)
-            .err(),
-        denied
-    );
-
     let anonymous = AuthInfo::anonymous();
     let empty = Some(Error::UserEmpty);
     let all = range("\0", "\0", true);

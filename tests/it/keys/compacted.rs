@@ -3,7 +3,7 @@
 use std::fs;
 
 use kvorum_tests::backup::BackupKeys;
-use kvorum_tests::cli::{succeeded, text};
+use kvorum_tests::cli::succeeded;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
@@ -58,7 +58,7 @@ fn rollback_that_has_begun_outlasts_a_compaction() {
 }
 
 #[test]
-fn undo_of_a_compacted_entry_prints_a_command_that_reads_the_backups() {
+fn undo_of_a_compacted_entry_reads_the_backups() {
     let dir = TestDir::new("compacted-undo");
     let target = dir.path().join("backups");
     fs::create_dir(&target).expect("writes");
@@ -73,10 +73,7 @@ fn undo_of_a_compacted_entry_prints_a_command_that_reads_the_backups() {
     member.run_ok(&["compaction", &undone]);
 
     let undo = ["keys", "rollback", "--prefix", "/shop/", "--undo", &undone];
-    let printed = text(&member.run_cli(&undo));
-    let (_, command) = printed.split_once("  kvorum ").expect(&printed);
-    let command = command.split(" --data-dir").next().expect("has a start");
-    member.run_ok(&Vec::from_iter(command.split_whitespace().chain(["--yes"])));
+    member.run_ok(&[&undo[..], &["--yes"]].concat());
 
     assert_eq!(count_values(&member, "good"), 2);
     assert_eq!(count_values(&member, "bad"), 0);

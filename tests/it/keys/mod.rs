@@ -9,5 +9,6 @@ mod files;
 mod jobs;
 mod kubernetes;
 mod model;
+mod past;
 mod sources;
 mod stored;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::settings::SettingChanges;
-use crate::{ByteString, Secret, format};
+use crate::{ByteString, KeySummary, Secret, format};
 
 /// Backup status, reported by the member that takes the backups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -293,11 +293,11 @@ pub struct OpenBackupRequest {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct BackupViewRef {
-    /// ID of the view. It is valid only on the member that opened it.
+    /// ID of the view, which names its timeline and its revision.
     pub view: String,
 }
 
-/// Progress of opening a backup.
+/// State of a view. Members of release 0.6.0 open it in the background.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BackupViewStatus {
@@ -336,8 +336,11 @@ pub struct BackupEntry {
     pub deleted_keys: u64,
     /// Total size of the values.
     pub bytes: u64,
-    /// Start of the value; `None` for a folder, a deleted key or a masked value.
+    /// Start of the value, or the kind and name of a Kubernetes object; `None` for a folder, a deleted key or a masked value.
     pub value: Option<String>,
+    /// For an existing key, its row as in a listing of the store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<KeySummary>,
 }
 
 #[cfg(test)]

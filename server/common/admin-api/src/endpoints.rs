@@ -56,7 +56,7 @@ const PLAN_TIMEOUT_S: u64 = 600;
 const IMPORT_TIMEOUT_S: u64 = 3600;
 
 /// The routes that `kvorum keys` needs. On the client port, only these admit users who are not administrators.
-pub const KEY_COMMAND_ROUTES: [Route; 14] = [
+pub const KEY_COMMAND_ROUTES: [Route; 15] = [
     ApplyPlan::ROUTE,
     AuditExport::ROUTE,
     DeletePrefix::ROUTE,
@@ -65,6 +65,7 @@ pub const KEY_COMMAND_ROUTES: [Route; 14] = [
     FindRevision::ROUTE,
     GetBulkChange::ROUTE,
     GetChange::ROUTE,
+    GetKey::ROUTE,
     GetKeyHistory::ROUTE,
     ImportKeys::ROUTE,
     ListChanges::ROUTE,
@@ -209,14 +210,14 @@ endpoints! {
     RequestBackup: Post "/backups/snapshot" (Empty) -> Empty, timeout_s(BACKUP_TIMEOUT_S);
     /// Snapshot from the backup target
     DownloadBackup: Get "/backups/download" (BackupFileQuery) -> Download, timeout_s(BACKUP_TIMEOUT_S);
-    /// Starts opening the backups at a time or revision
+    /// Finds a time or a revision in the backups
     OpenBackup: Post "/backups/view" (OpenBackupRequest) -> BackupViewRef, timeout_s(BACKUP_TIMEOUT_S);
-    /// Progress of opening a backup
+    /// Revision of a view of the backups
     GetBackupView: Get "/backups/view" (BackupViewQuery) -> BackupViewStatus, timeout_s(BACKUP_TIMEOUT_S);
-    /// Closes an open backup
+    /// Frees the files that were read for a view of the backups
     CloseBackup: Post "/backups/view/close" (BackupViewRef) -> Empty, timeout_s(BACKUP_TIMEOUT_S);
-    /// One page of folders and keys in an open backup
-    ListBackupKeys: Get "/backups/keys" (BackupKeysQuery) -> BackupListing, timeout_s(BACKUP_TIMEOUT_S);
+    /// One page of folders and keys in a view of the backups, including deleted ones
+    ListBackupKeys: Get "/backups/keys" (BackupKeysQuery) -> BackupListing, timeout_s(PLAN_TIMEOUT_S);
 
     // Notifications
     /// Notification channels and history
@@ -264,17 +265,17 @@ endpoints! {
     /// Compares keys with a past revision, a backup or other keys, and returns the writes that would make them equal
     PlanKeys: Post "/keys/plan" (PlanRequest) -> KeyPlan, timeout_s(PLAN_TIMEOUT_S);
     /// Starts applying a plan, as a bulk operation
-    ApplyPlan: Post "/keys/apply" (ApplyPlanRequest) -> Option<BulkChange>;
+    ApplyPlan: Post "/keys/apply" (ApplyPlanRequest) -> Option<BulkChange>, timeout_s(PLAN_TIMEOUT_S);
     /// Compares a file of keys with the store, or imports it
     ImportKeys: Upload "/keys/import" (ImportQuery) -> Option<BulkChange>, timeout_s(IMPORT_TIMEOUT_S);
     /// Who changed the keys under a prefix, newest first
-    ListChanges: Get "/keys/changes" (ChangesQuery) -> ChangeList, compressed;
+    ListChanges: Get "/keys/changes" (ChangesQuery) -> ChangeList, timeout_s(PLAN_TIMEOUT_S), compressed;
     /// One entry of the changes, with its values before and after
-    GetChange: Get "/keys/changes/entry" (ChangeQuery) -> ChangeDetail;
+    GetChange: Get "/keys/changes/entry" (ChangeQuery) -> ChangeDetail, timeout_s(PLAN_TIMEOUT_S);
     /// Whether keys under a prefix have changed after a revision
     CheckChanges: Get "/keys/changes/check" (ChangeCheckQuery) -> ChangeCheck;
     /// One key with its value, or null if it does not exist
-    GetKey: Get "/key" (ValueQuery) -> Option<KeyDetail>;
+    GetKey: Get "/key" (ValueQuery) -> Option<KeyDetail>, timeout_s(PLAN_TIMEOUT_S);
     /// Writes a key unless it was modified since it was read
     PutKey: Post "/key" (PutKeyRequest) -> KeyChangeResponse;
     /// Deletes a key unless it was modified since it was read
@@ -282,7 +283,7 @@ endpoints! {
     /// Full value of a key
     DownloadValue: Get "/key/value" (ValueQuery) -> Download;
     /// Revisions of a key
-    GetKeyHistory: Get "/key/history" (KeyQuery) -> KeyHistory;
+    GetKeyHistory: Get "/key/history" (KeyQuery) -> KeyHistory, timeout_s(PLAN_TIMEOUT_S);
 
     // Leases and watches
     /// Leases with their keys and clients

@@ -77,7 +77,7 @@ pub use keys::mask::{KUBERNETES_PREFIX, KeyMask};
 pub use keys::{
     ChangeAuthor, ChangeKind, CommonPrefix, DeleteKeyRequest, KeyChangeResponse, KeyDetail,
     KeyHistory, KeyListing, KeyOutline, KeySearchPage, KeySummary, KeyVersion, PutKeyRequest,
-    RevisionTime, changes, display, kubernetes, plan,
+    RevisionTime, changes, display, kubernetes, past, plan,
 };
 pub use kvorum_types::{ClusterId, Date, LeaseId, MemberId, ParseTimeError, Timestamp};
 pub use leases::{

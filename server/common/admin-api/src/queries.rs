@@ -319,6 +319,12 @@ pub struct ChangesQuery {
     /// Selects the changes before this revision: `next` from the previous page.
     #[cfg_attr(feature = "openapi", param(minimum = 1))]
     pub before: Option<i64>,
+    /// Selects the changes up to this time, in Unix milliseconds. The next page needs only `before`.
+    #[cfg_attr(
+        feature = "openapi",
+        param(minimum = 0, maximum = 4_294_967_295_000i64)
+    )]
+    pub until_unix_ms: Option<i64>,
     /// Maximum number of entries. Defaults to 50.
     #[cfg_attr(feature = "openapi", param(minimum = 1, maximum = 1000))]
     pub limit: Option<i64>,
@@ -340,6 +346,12 @@ pub struct ChangeQuery {
     /// `last_revision` of the entry.
     #[cfg_attr(feature = "openapi", param(minimum = 1))]
     pub revision: i64,
+    /// All revisions of the entry, such as `12-15` or `12,15-16`. By default, the entry is looked up in the list of changes.
+    #[cfg_attr(
+        feature = "openapi",
+        param(pattern = "^[0-9]+(-[0-9]+)?(,[0-9]+(-[0-9]+)?)*$")
+    )]
+    pub revisions: Option<String>,
 }
 
 /// Parameters of [`CheckChanges`](crate::endpoints::CheckChanges).
@@ -489,7 +501,7 @@ pub struct KeyQuery {
     /// Maximum number of changes. The default is 500.
     #[cfg_attr(feature = "openapi", param(minimum = 1, maximum = 500))]
     pub limit: Option<i64>,
-    /// Lists only the changes before this revision.
+    /// Lists only the changes before this revision: `next` from the previous page. For root, they continue in the backups.
     pub before: Option<i64>,
 }
 

@@ -60,7 +60,7 @@ pub use kv::large_range::{EncodedRange, RangeOutput};
 pub use kv::peer_resources::PeerLimits;
 pub use kv::range_stream::{RangeChunk, RangeStream, RangeSummary};
 pub use kv::shares::{Holdings, ShareUse};
-pub use kv::store_reader::{RetainedChange, StoreReader};
+pub use kv::store_reader::StoreReader;
 pub use kv::watch_list::{ClientWatch, WatchClient, WatchList, WatchRef, WatchRefError};
 pub use kv::watch_stream::WatchStream;
 pub use kv::write_room::WriteRoom;

@@ -17,7 +17,6 @@ pub mod disk;
 pub mod error;
 mod file_names;
 pub mod raft_log;
-mod scratch_table;
 mod slot_file;
 pub mod state_store;
 pub mod temp_file;
@@ -29,7 +28,6 @@ pub use error::StorageError;
 pub use raft_log::{
     AppendStats, LogReader, MayLose, RaftLog, RaftLogOptions, RecoveredLog, SegmentRecycler,
 };
-pub use scratch_table::{ScratchTable, ScratchWriter};
 pub use slot_file::{SLOT_DATA_BYTES, SlotConversion, SlotData, SlotFile, SlotFormat, StoredSlots};
 pub use state_store::snapshot::{
     SnapshotChunkError, SnapshotHeader, SnapshotReader, SnapshotWriter, StagedDatabase,

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `service` | the backup service of a running member |
 //! | `restore` | restore from a snapshot or to a point in time |
-//! | `browse` | view of the keys at one point of the backups |
+//! | `excerpt`, `finder` | some keys and revisions of the backups as a store, and the search for their files |
 //! | `etcd` | conversion of a member's files from and to etcd's |
 //! | `offline` | inspection of a stopped member, and recovery from quorum loss |
 //! | `access` | which access remains when a cluster goes back to an earlier state, without I/O |
@@ -18,9 +18,10 @@
 
 mod access;
 mod backup_target;
-mod browse;
 mod catalog;
 mod etcd;
+mod excerpt;
+mod finder;
 mod format;
 mod keys;
 mod offline;
@@ -33,9 +34,12 @@ pub use offline::SnapshotStatus;
 
 pub use access::WithheldUser;
 pub use backup_target::{AllowedPaths, BackupTarget, S3Config, TargetConfig, TargetError};
-pub use browse::{BackedUpVersion, BackupView, ViewEntry, ViewError, ViewPlan, ViewSource};
 pub use catalog::{Catalog, PlanError, RestorablePoint, RestorePlan, RestorePoint};
 pub use etcd::{ConvertedMember, FIRST_WAL_FILE, StoppedEtcd, convert_to_etcd};
+pub use excerpt::{
+    BaseState, Excerpt, ExcerptError, ExcerptPlan, FileSource, KeySelection, Selection, Window,
+};
+pub use finder::{FindError, FindRequest, FoundFiles};
 pub use format::{
     BackupFile, ChangeLogError, DecryptionKeys, EncryptionError, Entry, PrivateKey, SnapshotFile,
     TimelineId,
@@ -48,8 +52,9 @@ pub use offline::{
 };
 pub use restore::{
     AccessOptions, InitialCluster, PreparedRestore, RestoreContents, RestoreError, RestoreOptions,
-    RestoreStep, RestoredAccess, RestoredMember, SiteOptions, SnapshotCopy, SnapshotSource,
-    check_empty, check_not_reinstating, parse_initial_cluster, restore, restore_snapshot_file,
+    RestoreOrigin, RestoreStep, RestoredAccess, RestoredMember, SiteOptions, SnapshotCopy,
+    SnapshotSource, check_empty, check_not_reinstating, parse_initial_cluster, restore,
+    restore_snapshot_file,
 };
 pub use service::{
     BackupConfig, BackupError, BackupService, Backups, CheckError, HostConfig, InvalidSetting,

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::ops::{ControlFlow, Range};
 use std::path::Path;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use futures_util::future::join_all;
 use kvorum_member::StateRows;
 use kvorum_pki::recovery_key::BackupKey;
@@ -13,8 +13,9 @@ use crate::backup_target::{BackupTarget, NameRange, TargetError};
 use crate::catalog::{Catalog, CatalogSummary, RestorablePoint, Timeline};
 use crate::format::{
     BackupFile, ChangeLog, DecryptionKeys, Digest, Entry, EntryKind, PrivateKey, TimelineId,
-    decode_rows, decrypt, encode_rows,
+    decode_rows, decrypt, encode_rows, encrypt,
 };
+use crate::keys::MemberKeys;
 
 /// Rows of a handover: the digests of the listed names, and the keys that decrypt those files.
 const FILES_ROW: &str = "files";
@@ -70,9 +71,63 @@ impl Site {
         key: &BackupKey,
         orders: &Range<i64>,
     ) -> Result<(), TargetError> {
-        let listed = self.list(key, &NameRange::orders(orders), false).await?;
+        let listed = self.list_orders(key, orders).await?;
         self.catalog.expand(orders, listed);
         Ok(())
+    }
+
+    /// Returns the trusted entries with these orders.
+    pub(crate) async fn list_orders(
+        &mut self,
+        key: &BackupKey,
+        orders: &Range<i64>,
+    ) -> Result<Catalog, TargetError> {
+        self.list(key, &NameRange::orders(orders), false).await
+    }
+
+    /// Adds the keys of the recovery keys that were replaced after an entry was written.
+    pub(crate) async fn read_earlier_keys(
+        &mut self,
+        key: &BackupKey,
+        since: Entry,
+    ) -> Result<(), TargetError> {
+        let is_later_handover = |entry: &Entry| {
+            entry.kind == EntryKind::Handover
+                && entry.end.revision >= since.revision
+                && entry.signed(key, self.folder.name()) == *entry
+        };
+        let handovers = self.catalog.entries().copied().filter(is_later_handover);
+        self.read_handovers(handovers.collect()).await.map(drop)
+    }
+
+    /// Returns the tag that precedes the content of an index. An index is no entry, so its name does not authenticate it.
+    fn index_tag(&self, key: &BackupKey, snapshot: Entry, content: &[u8]) -> u128 {
+        let (site, link) = (self.folder.name(), snapshot.link());
+        let message = format!("{site}/index/{link:016x}/{:032x}", Digest::of(content));
+        Digest::of(key.tag(message.as_bytes()).as_ref())
+    }
+
+    /// Saves the index of the change logs that follow a snapshot. It is deleted with that.
+    pub(crate) async fn put_index(
+        &self,
+        keys: &MemberKeys,
+        snapshot: Entry,
+        content: &[u8],
+    ) -> Result<(), TargetError> {
+        let tag = self.index_tag(&keys.backup_key, snapshot, content);
+        let encrypted = encrypt([&tag.to_be_bytes()[..], content], &keys.recipients())
+            .map_err(|cause| self.folder.encryption_error(snapshot.content(), cause))?;
+        self.folder
+            .put_index(snapshot.snapshot_file(), encrypted)
+            .await
+    }
+
+    /// Returns what [`Self::put_index`] has saved, if that can be read and `key` authenticates it.
+    pub(crate) async fn index(&self, key: &BackupKey, snapshot: Entry) -> Option<Bytes> {
+        let encrypted = self.folder.get_index(snapshot.snapshot_file()).await?;
+        let mut content = decrypt(&encrypted, &self.readers).ok()?;
+        let tag = content.try_get_u128().ok()?;
+        (tag == self.index_tag(key, snapshot, &content)).then_some(content)
     }
 
     fn unlisted(folder: BackupTarget, readers: DecryptionKeys) -> Self {

@@ -1,4 +1,4 @@
-//! Points in the past: choosing one, and finding it in the history or else in the backups.
+//! Points in the past: choosing one, and finding its revision.
 
 use kvorum_admin_api::backups::OpenBackupRequest;
 use kvorum_admin_api::{ErrorCode, endpoints, format};
@@ -12,7 +12,9 @@ use crate::{api, time_zone};
 /// Where the keys of a point in the past are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Past {
+    /// A revision of this cluster. If it is compacted, the server reads it from the backups.
     History(i64),
+    /// A point that only the backups can name.
     Backup(OpenBackupRequest),
 }
 
@@ -44,13 +46,13 @@ pub(crate) async fn fetch_past_sources(with_backups: bool) -> Result<PastSources
 pub(super) async fn locate(point: OpenBackupRequest, is_root: bool) -> Result<Past, ApiError> {
     let compacted = fetch_past_sources(false).await?.compact_revision;
     let reason = match (point.revision, point.unix_ms) {
-        (Some(revision), _) if revision < compacted => {
-            format!("revision {} has been compacted", format::signed(revision))
-        }
-        (Some(revision), _) => {
-            let found = requests::revision(&format!("revision={revision}")).await?;
-            return Ok(Past::History(found.revision));
-        }
+        (Some(revision), _) => match requests::revision(&format!("revision={revision}")).await {
+            Ok(found) => return Ok(Past::History(found.revision)),
+            Err(error) if error.code == Some(ErrorCode::Compacted) => {
+                format!("revision {} has been compacted", format::signed(revision))
+            }
+            Err(error) => return Err(error),
+        },
         (None, Some(unix_ms)) => match requests::revision(&format!("unix_s={}", unix_ms / 1000))
             .await
         {
@@ -89,7 +91,12 @@ pub(super) async fn locate(point: OpenBackupRequest, is_root: bool) -> Result<Pa
 pub(super) fn point_fields(range: Option<(i64, i64)>, with_latest_backup: bool) -> Vec<FormField> {
     let available = range.map_or_else(String::new, |(oldest, latest)| {
         let (oldest, latest) = (format::signed(oldest), format::signed(latest));
-        format!("Revisions {oldest} to {latest} are available.")
+        let older = if with_latest_backup {
+            ", and older ones from the backups"
+        } else {
+            ""
+        };
+        format!("Revisions {oldest} to {latest} are available{older}.")
     });
     let now = time_zone::moment(api::now_ms().cast_signed());
     let mut options = vec![("time", "A time"), ("revision", "A revision")];

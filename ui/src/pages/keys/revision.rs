@@ -182,10 +182,12 @@ pub(super) fn BackupKeyPanel() -> impl IntoView {
 pub(super) fn PastBanner() -> impl IntoView {
     let context: KeysContext = expect_context();
     let range = use_revision_range();
-    // The revision, and the oldest readable one if it has been compacted.
+    // The revision, and the oldest readable one if it has been compacted and the backups have not supplied it.
     let state = Memo::new(move |_| {
         let (revision, (oldest, latest)) = context.url.with(|url| url.revision).zip(range.get())?;
-        (revision <= latest).then_some((revision, (revision < oldest).then_some(oldest)))
+        let has_failed = context.listing.with(|listing| listing.failure.is_some());
+        let is_gone = revision < oldest && has_failed;
+        (revision <= latest).then_some((revision, is_gone.then_some(oldest)))
     });
 
     let href = move |revision| {
@@ -198,17 +200,6 @@ pub(super) fn PastBanner() -> impl IntoView {
         })
     };
     let backup = Memo::new(move |_| context.url.with(|url| url.backup.clone()));
-    let is_root = use_auth().is_root();
-    let backup_link = move |revision| {
-        let point = OpenBackupRequest {
-            revision: Some(revision),
-            ..OpenBackupRequest::default()
-        };
-        let href = context.url.with(|url| in_backup(url, point).href());
-        is_root
-            .get()
-            .then(|| view! { <a href=href class="button">"Open the backups"</a> })
-    };
 
     move || {
         if let Some(point) = backup.get() {
@@ -220,9 +211,8 @@ pub(super) fn PastBanner() -> impl IntoView {
             Some(oldest) => view! {
                 <span>
                     "Revision "<b>{format::signed(revision)}</b>" has been compacted. The oldest available revision is "
-                    <b>{format::signed(oldest)}</b>". Older data exists only in backups."
+                    <b>{format::signed(oldest)}</b>"."
                 </span>
-                {move || backup_link(revision)}
                 <a href=move || href(Some(oldest)) class="button">"View oldest"</a>
             }
             .into_any(),

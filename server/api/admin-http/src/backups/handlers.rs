@@ -290,7 +290,7 @@ pub(crate) async fn download(
         return Err(AdminError::new(ErrorCode::NotFound, "no such snapshot"));
     };
 
-    let source = BackupSource::readable(&console).await?;
+    let (source, _) = BackupSource::readable(&console).await?;
     let opened = source.clone().open(file).await;
     let attempt = AuditRecord {
         operation: AuditOperation::BackupDownloaded,

@@ -4,6 +4,8 @@
 //! member (`source`). They are decrypted and indexed by the console's own member (`browse`).
 //! Start reading at [`handlers`].
 
+pub(crate) mod access;
 pub(crate) mod browse;
+mod download;
 pub(crate) mod handlers;
 mod source;

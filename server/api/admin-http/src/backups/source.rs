@@ -7,9 +7,9 @@ use futures_util::{Stream, StreamExt as _, stream};
 use kvorum_admin::queries;
 use kvorum_admin::queries::Query;
 use kvorum_admin::queries::backups::{BackupRequest, PlannedFiles, restore_point};
-use kvorum_admin_api::backups::{BackupState, OpenBackupRequest};
+use kvorum_admin_api::backups::{BackupInventory, BackupState, OpenBackupRequest};
 use kvorum_admin_api::{ErrorCode, MemberResponse, base64};
-use kvorum_backup::{BackupFile, DecryptionKeys, PrivateKey, RestorePlan, ViewPlan};
+use kvorum_backup::{BackupFile, DecryptionKeys, ExcerptPlan, PrivateKey, Selection, Window};
 use kvorum_core::MemberId;
 use kvorum_keys::inspect::RevisionAtTime;
 use kvorum_member::AdminError;
@@ -68,16 +68,20 @@ impl BackupSource {
         best.map(|(source, state, _)| (source, state))
     }
 
-    /// Like [`find`](Self::find), but requires that the member has opened the target.
-    pub(super) async fn readable(console: &Arc<ConsoleState>) -> Result<Self, AdminError> {
+    /// Like [`find`](Self::find), but requires that the member has opened the target. The inventory names the own timeline.
+    pub(super) async fn readable(
+        console: &Arc<ConsoleState>,
+    ) -> Result<(Self, BackupInventory), AdminError> {
         match Self::find(console).await {
-            Some((source, state))
-                if state
-                    .inventory
-                    .as_ref()
-                    .is_some_and(|inventory| !inventory.is_last_known) =>
-            {
-                Ok(source)
+            Some((
+                source,
+                BackupState {
+                    inventory: Some(mut inventory),
+                    ..
+                },
+            )) if !inventory.is_last_known => {
+                inventory.timeline.clone_from(&source.own_timeline);
+                Ok((source, inventory))
             }
             Some((_, state)) => {
                 let problem = state
@@ -99,11 +103,12 @@ impl BackupSource {
         self.console.admin.queries.query_one(self.id, request).await
     }
 
-    /// Selects the files for a time or a revision, and returns them with the keys that decrypt them.
+    /// Selects the files for a time or a revision.
     pub(super) async fn plan(
         &self,
         request: OpenBackupRequest,
-    ) -> Result<(ViewPlan, DecryptionKeys), AdminError> {
+        selection: Option<Selection>,
+    ) -> Result<ExcerptPlan, AdminError> {
         let OpenBackupRequest {
             unix_ms,
             revision,
@@ -116,10 +121,21 @@ impl BackupSource {
                     unix_ms,
                     revision,
                     timeline,
+                    selection: selection.clone(),
                 });
                 planned.await.map_err(AdminError::unprocessable)?
             }
         };
+
+        // A member of release 0.6.0 names all files from the last snapshot on, which suffices for the keys at one revision.
+        let has_window = selection
+            .is_some_and(|selection| Some(selection.window) != revision.map(Window::After));
+        if has_window && planned.window_files.is_none() {
+            return Err(AdminError::conflict(format!(
+                "member {} takes the backups, and must be upgraded before their changes can be listed",
+                self.name
+            )));
+        }
 
         let invalid = || AdminError::new(ErrorCode::Internal, "invalid list of backup files");
 
@@ -131,26 +147,21 @@ impl BackupSource {
                 _ => Err(invalid()),
             });
         let snapshot = entries.next().ok_or_else(invalid)??;
-        let plan = ViewPlan {
-            earlier: entries
-                .by_ref()
-                .take(planned.earlier_files)
-                .collect::<Result<_, _>>()?,
-            files: RestorePlan {
-                timeline: planned.timeline.parse().map_err(|_| invalid())?,
-                point: restore_point(
-                    unix_ms.map(Timestamp::from_unix_ms),
-                    planned.revision.or(revision),
-                ),
-                snapshot,
-                changes: entries.collect::<Result<_, _>>()?,
-                state: None,
-            },
-            oldest_revision: planned.oldest_revision,
-        };
-
+        let earlier = entries.by_ref().take(planned.earlier_files);
         let keys = PrivateKey::parse_file(&planned.readers.0).map_err(|_| invalid())?;
-        Ok((plan, DecryptionKeys::new(keys)))
+
+        Ok(ExcerptPlan {
+            timeline: planned.timeline.parse().map_err(|_| invalid())?,
+            point: restore_point(
+                unix_ms.map(Timestamp::from_unix_ms),
+                planned.revision.or(revision),
+            ),
+            snapshot,
+            earlier: earlier.collect::<Result<_, _>>()?,
+            changes: entries.collect::<Result<_, _>>()?,
+            window_files: planned.window_files.unwrap_or(0),
+            readers: DecryptionKeys::new(keys),
+        })
     }
 
     /// Selects the files for a time, by default in the cluster's own timeline. Another one may end with the very accident
@@ -179,6 +190,7 @@ impl BackupSource {
                 unix_ms: Some(unix_ms),
                 revision: None,
                 timeline,
+                selection: None,
             })
             .await
             .map_err(unknown)?;

@@ -11,12 +11,14 @@ use kvorum_admin_api::queries::ImportQuery;
 use kvorum_keys::plan::{self, Upload};
 use kvorum_member::AdminError;
 
+use crate::backups::access::with_backups;
 use crate::call::{Call, requester};
 use crate::web::query::Validate as _;
 
 pub(crate) async fn preview(call: Call, request: PlanRequest) -> Result<KeyPlan, AdminError> {
+    let store = with_backups(&call.console.store, &call.console, &call.caller, &call.peer);
     let requester = requester(&call.console.gate, call.caller, call.peer)?;
-    let plan = plan::preview(&call.console.store, &requester, &request).await?;
+    let plan = plan::preview(&store, &requester, &request).await?;
     Ok(KeyPlan {
         cluster_name: call.console.admin.overview().identity.cluster_name,
         ..plan
@@ -27,8 +29,9 @@ pub(crate) async fn apply(
     call: Call,
     request: ApplyPlanRequest,
 ) -> Result<Option<BulkChange>, AdminError> {
+    let store = with_backups(&call.console.store, &call.console, &call.caller, &call.peer);
     let requester = requester(&call.console.gate, call.caller, call.peer)?;
-    let change = plan::apply(&call.console.store, requester, request).await?;
+    let change = plan::apply(&store, requester, request).await?;
     Ok(Some(change))
 }
 

@@ -13,6 +13,7 @@ use kvorum_member::{AdminError, ConnectionInfo};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::mvccpb::KeyValue;
 
+use crate::backups::access::with_backups;
 use crate::call::{Call, store_for};
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
@@ -20,17 +21,22 @@ use crate::web::query::Validate as _;
 
 pub(crate) async fn keys(
     Call {
-        console, caller, ..
+        console,
+        caller,
+        peer,
+        ..
     }: Call,
     query: KeysQuery,
 ) -> Result<KeyListing, AdminError> {
     let only_readable = query.only_readable;
     let request = query.validate()?;
     let store = store_for(&console, &caller, &request.prefix, only_readable)?;
+    let store = with_backups(&store, &console, &caller, &peer);
+    let store = store.at(&request.prefix, true, request.revision).await?;
 
     let page = store.list(caller.auth_info(), request.clone()).await?;
     let mut listing = views::listing(&request.prefix, page, &key_mask(&console.member));
-    views::add_stamps(&console.store, &mut listing.keys).await?;
+    views::add_stamps(&store, &mut listing.keys).await?;
     Ok(listing)
 }
 
@@ -44,7 +50,9 @@ pub(crate) async fn key(
     query: ValueQuery,
 ) -> Result<Option<KeyDetail>, AdminError> {
     let (key, revision, reveal) = query.validate()?;
-    let at = console.store.get(caller.auth_info(), key, revision).await?;
+    let store = with_backups(&console.store, &console, &caller, &peer);
+    let store = store.at(&key, false, revision).await?;
+    let at = store.get(caller.auth_info(), key, revision).await?;
 
     let mask = key_mask(&console.member);
     let found = at.found.as_ref();
@@ -56,7 +64,7 @@ pub(crate) async fn key(
 
     let mut view = views::render(move || views::view(at, &mask, is_revealed)).await?;
     if let Some(view) = &mut view {
-        views::add_stamps(&console.store, slice::from_mut(&mut view.summary)).await?;
+        views::add_stamps(&store, slice::from_mut(&mut view.summary)).await?;
     }
 
     Ok(view)
@@ -89,7 +97,9 @@ pub(crate) async fn value(
     query: ValueQuery,
 ) -> Result<Response, AdminError> {
     let (key, revision, reveal) = query.validate()?;
-    let at = console.store.get(caller.auth_info(), key, revision).await?;
+    let store = with_backups(&console.store, &console, &caller, &peer);
+    let store = store.at(&key, false, revision).await?;
+    let at = store.get(caller.auth_info(), key, revision).await?;
     let missing = || AdminError::new(ErrorCode::NotFound, "the key does not exist");
     let kv = at.found.ok_or_else(missing)?;
 
@@ -112,16 +122,23 @@ pub(crate) async fn value(
 
 pub(crate) async fn history(
     Call {
-        console, caller, ..
+        console,
+        caller,
+        peer,
+        ..
     }: Call,
     query: KeyQuery,
 ) -> Result<KeyHistory, AdminError> {
-    let before = query.before.unwrap_or(i64::MAX);
+    let before = query.before;
     let (key, limit) = query.validate()?;
-    let revisions = console
-        .store
-        .history(caller.auth_info(), key.clone(), before, limit)
-        .await?;
+    let store = with_backups(&console.store, &console, &caller, &peer);
+
+    // Open pages repeat the request for the first page whenever the key changes, so that reads no backups.
+    let (user, name) = (caller.auth_info(), key.clone());
+    let revisions = match before {
+        Some(before) => store.past_history(user, name, before, limit).await?,
+        None => store.history(user, name, i64::MAX, limit).await?,
+    };
 
     let mask = key_mask(&console.member);
     views::render(move || views::history(&key, &revisions, &mask)).await

@@ -9,16 +9,22 @@ use kvorum_keys::inspect::RevisionAtTime;
 use kvorum_member::AdminError;
 use kvorum_types::Timestamp;
 
+use crate::backups::access::with_backups;
 use crate::call::Call;
 use crate::state::ConsoleState;
 
-/// Returns a revision that can be read, and the time of its write.
+/// Returns a revision that can be read, and the time of its write. For root, it may be in the backups. If they lack it too, the
+/// error is that of the history; a view of the backups tells why they lack it.
 pub(crate) async fn revision(
     Call {
-        console, caller, ..
+        console,
+        caller,
+        peer,
+        ..
     }: Call,
     query: RevisionQuery,
 ) -> Result<RevisionTime, AdminError> {
+    let store = with_backups(&console.store, &console, &caller, &peer);
     let revision = match (query.revision, query.unix_s) {
         (Some(revision @ 1..), None) => revision,
         (Some(revision), None) => {
@@ -26,12 +32,15 @@ pub(crate) async fn revision(
             return Err(AdminError::invalid(message));
         }
         (None, Some(unix_s)) => {
-            revision_at(
-                &console,
-                Timestamp::from_unix_s(unix_s.into()),
-                caller.is_root(),
-            )
-            .await?
+            let time = Timestamp::from_unix_s(unix_s.into());
+            match revision_at(&console, time, caller.is_root()).await? {
+                Ok(revision) => revision,
+                Err(compacted) => {
+                    let found = store.revision_in_backups(time).await;
+                    let (revision, written) = found.map_err(|_| compacted)?;
+                    return Ok(revision_time(revision, written));
+                }
+            }
         }
         _ => {
             return Err(AdminError::unprocessable(
@@ -49,6 +58,9 @@ pub(crate) async fn revision(
         ))
     };
     if revision < status.compact_revision {
+        if let Ok(written) = store.time_in_backups(revision).await {
+            return Ok(revision_time(revision, written));
+        }
         let problem = "has been compacted; the oldest available revision is";
         return unreadable(ErrorCode::Compacted, problem, status.compact_revision);
     }
@@ -57,19 +69,26 @@ pub(crate) async fn revision(
         return unreadable(ErrorCode::FutureRevision, problem, status.revision);
     }
 
-    let time = console.store.revision_time(revision).await?;
-    Ok(RevisionTime {
+    Ok(revision_time(
         revision,
-        unix_s: time.map(Timestamp::unsigned_s),
-    })
+        store.revision_time(revision).await?,
+    ))
 }
 
-/// Returns the revision at the start of a second, so that a change at 14:05:00.3 is not part of the state at 14:05.
+fn revision_time(revision: i64, written: Option<Timestamp>) -> RevisionTime {
+    RevisionTime {
+        revision,
+        unix_s: written.map(Timestamp::unsigned_s),
+    }
+}
+
+/// Returns the revision at the start of a second, so that a change at 14:05:00.3 is not part of the state at 14:05. The
+/// inner error says that the time precedes the history.
 async fn revision_at(
     console: &ConsoleState,
     time: Timestamp,
     is_root: bool,
-) -> Result<i64, AdminError> {
+) -> Result<Result<i64, AdminError>, AdminError> {
     let tolerance = Duration::from_millis(CLOCK_TOLERANCE_MS.unsigned_abs());
     if time > console.member.wall_clock().time().now + tolerance {
         let message = format!("no revision is recorded for {time}: that time is in the future");
@@ -78,13 +97,13 @@ async fn revision_at(
 
     // Clients turn to the backups after `NotFound`, and those have the same doubtful times.
     match console.store.revision_at_time(time, is_root).await? {
-        RevisionAtTime::Found(revision) => Ok(revision),
+        RevisionAtTime::Found(revision) => Ok(Ok(revision)),
         RevisionAtTime::AtMost(oldest) => {
             let message = format!(
                 "no revision is recorded for {time}: the history has been compacted, and begins at revision {oldest}; choose \
                  that revision or a later time"
             );
-            Err(AdminError::new(ErrorCode::NotFound, message))
+            Ok(Err(AdminError::new(ErrorCode::NotFound, message)))
         }
         RevisionAtTime::Unknown(unknown) => Err(AdminError::unprocessable(unknown.to_string())),
     }

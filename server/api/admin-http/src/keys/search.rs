@@ -9,18 +9,24 @@ use kvorum_keys::values::masking::key_mask;
 use kvorum_keys::values::views;
 use kvorum_member::AdminError;
 
+use crate::backups::access::with_backups;
 use crate::call::{Call, store_for};
 use crate::web::query::Validate as _;
 
 pub(crate) async fn search(
     Call {
-        console, caller, ..
+        console,
+        caller,
+        peer,
+        ..
     }: Call,
     query: SearchQuery,
 ) -> Result<KeySearchPage, AdminError> {
     let only_readable = query.only_readable;
     let mut request = query.validate()?;
     let store = &store_for(&console, &caller, &request.prefix, only_readable)?;
+    let store = with_backups(store, &console, &caller, &peer);
+    let store = &store.at(&request.prefix, true, request.revision).await?;
 
     let auth_info = caller.auth_info();
     let mask = key_mask(&console.member);
@@ -42,13 +48,18 @@ pub(crate) async fn search(
 
 pub(crate) async fn outline(
     Call {
-        console, caller, ..
+        console,
+        caller,
+        peer,
+        ..
     }: Call,
     query: KeysQuery,
 ) -> Result<KeyOutline, AdminError> {
     let only_readable = query.only_readable;
     let request = query.validate()?;
     let store = &store_for(&console, &caller, &request.prefix, only_readable)?;
+    let store = with_backups(store, &console, &caller, &peer);
+    let store = &store.at(&request.prefix, true, request.revision).await?;
 
     let auth_info = caller.auth_info();
     let summary = store

@@ -128,7 +128,7 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_body(OpenBackup, Root, backups::browse::open),
     with_query(GetBackupView, Root, backups::browse::status),
     with_body(CloseBackup, Root, backups::browse::close),
-    with_query(ListBackupKeys, Root, backups::browse::list),
+    with_query(ListBackupKeys, Root, backups::browse::list).reading_outside(),
 
     // Notifications
     with_query(ListNotifications, Root, notifications::list),

@@ -23,6 +23,21 @@ async fn changes_are_found_behind_many_unreadable_ones() {
 }
 
 #[tokio::test]
+async fn history_requires_read_access_to_its_key() {
+    let console = TestConsole::with_ada().await;
+    console.member.add_user("bob", "motd").await;
+    let mut bob = console.browser();
+    bob.sign_in("bob", PASSWORD).await;
+
+    for (key, status) in [("motd", StatusCode::OK), ("app/", StatusCode::FORBIDDEN)] {
+        for page in ["", "&before=100"] {
+            let path = format!("/admin/v1/key/history?key={key}{page}");
+            assert_eq!(bob.get(&path).await.status, status, "{path}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn reports_have_only_readable_keys() {
     let console = TestConsole::with_ada().await;
     console.member.add_user("bob", "app/config/").await;

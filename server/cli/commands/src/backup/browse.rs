@@ -14,6 +14,7 @@ use kvorum_types::Timestamp;
 use super::POLL_INTERVAL;
 use crate::client::{AdminClient, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
+use crate::output::progress::Progress;
 use crate::output::report::JsonFlag;
 use crate::output::table::columns;
 use crate::output::time::parse_past;
@@ -35,7 +36,7 @@ pub(crate) struct PointArgs {
     pub(crate) cluster: EndpointArgs,
 }
 
-/// Backup that is open on a member. Dropping it closes the backup.
+/// View of the backups. Dropping it frees what the member has read for it.
 pub(crate) struct View<'a> {
     client: &'a AdminClient,
     pub(crate) id: String,
@@ -98,6 +99,7 @@ impl BrowseArgs {
     pub(super) fn run(self) -> Result<String> {
         let client = self.point.cluster.client()?;
         let view = self.point.open(&client)?;
+        let _progress = Progress::of("Reading the backups");
         let prefix = base64::encode_url(self.prefix.unwrap_or_default().as_bytes());
 
         let mut cursor = Some(String::new());

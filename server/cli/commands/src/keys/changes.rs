@@ -4,14 +4,16 @@ use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::os::unix::ffi::OsStrExt as _;
 
-use anyhow::Result;
+use anyhow::{Result, bail, ensure};
 use clap::{Args, value_parser};
 use kvorum_admin_api::changes::{ChangeEntry, ChangeList, RevisionRange};
 use kvorum_admin_api::display::{escaped, name_keys};
+use kvorum_admin_api::past::PastEnd;
 use kvorum_admin_api::queries::ChangesQuery;
 use kvorum_admin_api::{base64, endpoints, format};
 use kvorum_types::Timestamp;
 
+use super::past::{self, Search};
 use crate::client::EndpointArgs;
 use crate::output::report::{JsonFlag, table};
 use crate::output::time::parse_past;
@@ -29,6 +31,12 @@ pub(crate) struct ChangesArgs {
     /// Show only the changes after this time. A duration such as 10m means that long ago
     #[arg(long, value_name = "TIME", value_parser = parse_past)]
     since: Option<Timestamp>,
+    /// Show only the changes up to this time
+    #[arg(long, value_name = "TIME", value_parser = parse_past)]
+    until: Option<Timestamp>,
+    /// Show only the changes before this revision
+    #[arg(long, value_name = "REVISION", value_parser = value_parser!(i64).range(1..))]
+    before: Option<i64>,
     /// Maximum number of entries
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = value_parser!(u16).range(1..))]
     limit: u16,
@@ -40,36 +48,77 @@ pub(crate) struct ChangesArgs {
 
 impl ChangesArgs {
     pub(super) fn run(self) -> Result<String> {
+        ensure!(
+            self.until.is_none() || self.since <= self.until,
+            "--since is later than --until"
+        );
+
         let client = self.cluster.client()?.with_stale_warning();
         let prefix = self.prefix.as_deref().unwrap_or_default().as_bytes();
         let mut query = ChangesQuery {
             prefix64: Some(base64::encode_url(prefix)),
             author: self.author.clone(),
+            before: self.before,
+            until_unix_ms: self.until.map(|until| until.unix_ms().max(0)),
             ..ChangesQuery::default()
         };
 
         // One more entry shows that there are older ones.
         let limit = usize::from(self.limit);
         let mut list = client.call(endpoints::ListChanges, &query)?;
-        while list.next.is_some()
-            && list.entries.len() <= limit
-            && list
-                .entries
-                .last()
-                .is_none_or(|oldest| self.is_recent(oldest))
-        {
-            query.before = list.next;
-            let page = client.call(endpoints::ListChanges, &query)?;
-            list.append(page);
+        let (mut search, mut is_stopped) = (Search::new(), false);
+        while list.next.is_some() && list.entries.len() <= limit && !self.has_passed_since(&list) {
+            is_stopped = !search.should_continue(&list.past);
+            if is_stopped {
+                break;
+            }
+
+            (query.before, query.until_unix_ms) = (list.next, None);
+            list.append(client.call(endpoints::ListChanges, &query)?);
         }
+        drop(search);
 
+        self.trim(&mut list, is_stopped);
+        let text = describe(&list, prefix, is_stopped)?;
+        let output = self.json.render(&list, |_| text)?;
+
+        // A script must not take a part of the period that it has asked for as the whole.
+        let has_period = self.since.is_some() || self.until.is_some() || self.before.is_some();
+        if has_period && list.past.end == Some(PastEnd::Failed) {
+            crate::print(&output);
+            bail!("the list is incomplete, because the backups could not be read");
+        }
+        Ok(output)
+    }
+
+    /// Returns `true` if the list has all changes after `--since`.
+    fn has_passed_since(&self, list: &ChangeList) -> bool {
+        let searched = list.past.searched_unix_ms.map(Timestamp::from_unsigned_ms);
+        let has_old_entry = list
+            .entries
+            .last()
+            .is_some_and(|oldest| !self.is_recent(oldest));
+        has_old_entry || searched.is_some() && searched < self.since
+    }
+
+    /// Removes what is older than `--since` or beyond `--limit`, and what the search has said about that.
+    fn trim(&self, list: &mut ChangeList, is_stopped: bool) {
+        if self.has_passed_since(list) {
+            list.past.end = None;
+        }
         list.entries.retain(|entry| self.is_recent(entry));
-        let first_omitted = list.entries.get(limit);
-        list.next = first_omitted.map(|entry| entry.last_revision + 1);
-        list.entries.truncate(limit);
+        let since_ms = self.since.map(Timestamp::unix_ms);
+        let gaps = &mut list.past.gaps;
+        gaps.retain(|gap| gap.to_unix_ms.is_none() || gap.to_unix_ms >= since_ms);
 
-        let text = describe(&list, prefix)?;
-        self.json.render(&list, |_| text)
+        if let Some(omitted) = list.entries.get(usize::from(self.limit)) {
+            gaps.retain(|gap| gap.after_revision >= omitted.last_revision);
+            list.next = Some(omitted.last_revision + 1);
+            list.past.end = None;
+        } else if !is_stopped {
+            list.next = None;
+        }
+        list.entries.truncate(usize::from(self.limit));
     }
 
     fn is_recent(&self, entry: &ChangeEntry) -> bool {
@@ -78,7 +127,7 @@ impl ChangesArgs {
     }
 }
 
-fn describe(list: &ChangeList, prefix: &[u8]) -> Result<String> {
+fn describe(list: &ChangeList, prefix: &[u8], is_stopped: bool) -> Result<String> {
     let rows = list.entries.iter().map(|entry| row(entry, prefix));
     let mut text = table(["REVISIONS", "TIME", "USER", "CHANGE", "KEYS"], rows);
 
@@ -92,8 +141,11 @@ fn describe(list: &ChangeList, prefix: &[u8]) -> Result<String> {
             crate::advice::command("keys history")
         )?;
     }
-    if list.next.is_some() {
-        writeln!(notes, "Older entries are not shown; raise --limit.")?;
+    notes += &past::describe(&list.past);
+    match list.next {
+        Some(next) if is_stopped => notes += &past::describe_stop(&list.past, next),
+        Some(_) => writeln!(notes, "Older entries are not shown; raise --limit.")?,
+        None => {}
     }
 
     if !notes.is_empty() {

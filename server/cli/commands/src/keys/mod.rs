@@ -9,6 +9,7 @@ mod history;
 mod import;
 mod import_file;
 mod list;
+mod past;
 mod plan;
 mod revision_at;
 mod rollback;

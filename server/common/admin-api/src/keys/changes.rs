@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ChangeAuthor;
 use super::display::{self, escaped};
+use super::past::PastSearch;
 use crate::ByteString;
 
 /// Longest pause between two changes of one [`ChangeEntry`], in milliseconds.
@@ -25,6 +26,9 @@ pub struct ChangeList {
     pub next: Option<i64>,
     /// Time at which the store's history begins, in Unix milliseconds; `None` if it is unknown.
     pub history_start_unix_ms: Option<u64>,
+    /// How far the search has come.
+    #[serde(default)]
+    pub past: PastSearch,
 }
 
 impl ChangeList {
@@ -32,6 +36,7 @@ impl ChangeList {
     pub fn append(&mut self, older: Self) {
         append_entries(&mut self.entries, older.entries);
         self.next = older.next;
+        self.past.append(older.past);
 
         for row in older.constant_keys {
             match self

@@ -4,12 +4,14 @@ pub mod changes;
 pub mod display;
 pub mod kubernetes;
 pub(crate) mod mask;
+pub mod past;
 pub mod plan;
 
 use kvorum_types::LeaseId;
 use serde::{Deserialize, Serialize};
 
 use crate::ByteString;
+use past::PastSearch;
 
 /// One page of a key listing. All of it was read at the same revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -195,6 +197,26 @@ pub struct KeyHistory {
     pub current_revision: i64,
     /// True if more retained changes exist than were sent.
     pub is_truncated: bool,
+    /// `before` for the next page, which may repeat the last change of this one; `None` if there is none.
+    #[serde(default)]
+    pub next: Option<i64>,
+    /// How far the search has come.
+    #[serde(default)]
+    pub past: PastSearch,
+}
+
+impl KeyHistory {
+    /// Appends the next page. It knows more about a change that it repeats, because it also has the one before.
+    pub fn append(&mut self, older: Self) {
+        if let Some(newest) = older.versions.first() {
+            self.versions
+                .retain(|version| version.revision > newest.revision);
+        }
+        self.versions.extend(older.versions);
+        self.is_truncated = older.is_truncated;
+        self.next = older.next;
+        self.past.append(older.past);
+    }
 }
 
 /// Change of a key.

@@ -6,10 +6,9 @@
 use std::ops::Deref;
 
 use bytes::{Bytes, BytesMut};
-use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::backend::{BackendError, Record, RecordReader as _};
 use kvorum_core::mvcc::key_scan::PAGE_KEY_BYTES;
-use kvorum_core::mvcc::stamp::{self, ChangeStamp};
+use kvorum_core::mvcc::stamp;
 use kvorum_core::mvcc::{MvccStore, ReadError};
 use kvorum_core::{Error, Revision};
 use kvorum_proto::mvccpb::KeyValue;
@@ -23,19 +22,7 @@ use crate::state::store::history::StoreHistory;
 /// Maximum number of records that are read from the disk together.
 const BATCH_RECORDS: usize = 128;
 
-/// Retained change of a key.
-#[derive(Clone, Debug, PartialEq)]
-pub struct RetainedChange {
-    /// Revision of the change.
-    pub revision: Revision,
-    /// Key-value pair, `None` for a deletion.
-    pub kv: Option<KeyValue>,
-    /// Time and user of the change, `None` for imported data.
-    pub stamp: Option<ChangeStamp>,
-}
-
-/// Reads the key index and the stored records. Except for [`key_history`](Self::key_history), it checks no permissions: see
-/// [`MemberHandle::begin_read`].
+/// Reads the key index and the stored records. It checks no permissions: see [`MemberHandle::begin_read`].
 ///
 /// Its methods return `MemoryLimit` if the pool has no room for what the request has allocated. Those that return records
 /// may block on the disk. If that fails, they stop the member and return `Stopped`.
@@ -131,18 +118,6 @@ impl<'a> StoreReader<'a> {
         })
     }
 
-    /// Returns the key-value pairs for a read at revision `at`, or `Compacted` if that is compacted during the read.
-    pub fn pairs_at(
-        self,
-        at: i64,
-        revisions: &'a [Revision],
-    ) -> impl Iterator<Item = Result<KeyValue, Error>> + 'a {
-        self.changes(revisions).map(move |record| {
-            let record = record?.ok_or_else(|| self.missing_record(at))?;
-            self.decode_pair(record.kv)
-        })
-    }
-
     /// Returns copies of the records that `read` finds. The originals and the pages of the file belong to the caches.
     fn load(
         self,
@@ -216,46 +191,6 @@ impl<'a> StoreReader<'a> {
         self.handle
             .check_missing_record::<Error>(at, missing)
             .unwrap_or_else(|error| error)
-    }
-
-    /// Returns the latest `limit` retained changes of a key before a revision, including deletions, newest first. Returns
-    /// fewer if they would take more than a sixteenth of what the request can get. Also returns `true` if there are older ones.
-    ///
-    /// # Errors
-    /// Also returns an error if the caller may not read the key.
-    pub fn key_history(
-        self,
-        caller: &AuthInfo,
-        key: &[u8],
-        before: i64,
-        limit: usize,
-    ) -> Result<(Vec<RetainedChange>, bool), Error> {
-        let required = || vec![RequiredPermission::read(key, &[])];
-        let permit = self.handle.begin_read(caller, required)?;
-        let (newest, with_next) = (before.saturating_sub(1), limit.saturating_add(1));
-        let revisions = self.index()?.last_changes(key, newest, with_next);
-
-        let bytes_max = request_memory::ceiling_bytes() / 16;
-        let (mut versions, mut bytes) = (Vec::new(), 0);
-        let mut unread = revisions.into_iter();
-        while versions.len() < limit
-            && bytes <= bytes_max
-            && let Some(revision) = unread.next()
-        {
-            // Compacted since the index was read: no longer part of the history.
-            let Some(record) = self.change(revision)? else {
-                continue;
-            };
-            bytes += record.kv.len();
-            versions.push(RetainedChange {
-                revision,
-                kv: Some(self.decode_pair(record.kv)?).filter(|_| !record.tombstone),
-                stamp: stamp::decode(&record.stamp),
-            });
-        }
-
-        self.handle.finish_read(caller, permit, required)?;
-        Ok((versions, unread.next().is_some()))
     }
 }
 

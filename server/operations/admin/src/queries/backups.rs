@@ -6,10 +6,9 @@ use std::time::Duration;
 use kvorum_admin_api::backups::BackupState;
 use kvorum_admin_api::base64;
 use kvorum_backup::{
-    BackupError, BackupFile, BackupService, BackupTarget, CheckError, PlanError, RestorePoint,
-    Site, TargetError, TimelineId, ViewPlan,
+    BackupError, BackupFile, BackupService, BackupTarget, CheckError, FindRequest, FoundFiles,
+    RestorePoint, Selection, TargetError,
 };
-use kvorum_core::mvcc::time_search::UnknownState;
 use kvorum_member::MemberHandle;
 use kvorum_member::settings::PreparedUpdate;
 use kvorum_types::Timestamp;
@@ -32,8 +31,6 @@ const SPOOL_TIMEOUT: Duration = Duration::from_secs(15);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time after which a member starts to copy no further spooled file for one request.
 const COPY_TIME: Duration = Duration::from_secs(5);
-/// Tolerated difference between the clocks of a browser and the cluster.
-const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 
 queries! {
     /// Request to the backup service, as it is sent.
@@ -47,7 +44,14 @@ queries! {
 
     with_fields {
         /// Selects the files for a time or a revision.
-        pub Plan { pub unix_ms: Option<i64>, pub revision: Option<i64>, pub timeline: Option<String> } -> PlannedFiles;
+        pub Plan {
+            pub unix_ms: Option<i64>,
+            pub revision: Option<i64>,
+            pub timeline: Option<String>,
+            /// Leaves out the files that an excerpt does not need. Release 0.6.0 ignores it.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            pub selection: Option<Selection>,
+        } -> PlannedFiles;
         /// Reads a part of a file.
         pub Read { pub file: String, pub offset: u64 } -> FilePart;
         /// Reads a part of the spooled file that has a revision. The response is `None` if the member will never have one.
@@ -90,6 +94,9 @@ pub struct PlannedFiles {
     pub earlier_files: usize,
     /// Oldest revision in the backups.
     pub oldest_revision: i64,
+    /// Number of change logs at the end that form the window of the selection; `None` from release 0.6.0.
+    #[serde(default)]
+    pub window_files: Option<usize>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -113,17 +120,11 @@ pub(crate) enum BackupRequestError {
     #[error(transparent)]
     Check(#[from] CheckError),
     #[error(transparent)]
-    Plan(#[from] PlanError),
-    #[error(transparent)]
     Backup(#[from] BackupError),
-    #[error(transparent)]
-    UnknownState(#[from] UnknownState),
     #[error(transparent)]
     Task(#[from] tokio::task::JoinError),
     #[error(transparent)]
     Spool(std::io::Error),
-    #[error("the backups do not contain that point; the last one before it is {0}")]
-    NotCovered(kvorum_backup::RestorablePoint),
     #[error("the backup target did not respond within {} s", .0.as_secs())]
     Timeout(Duration),
     #[error("no running member can read the backups now; try again")]
@@ -166,18 +167,21 @@ impl BackupRequest {
                     unix_ms,
                     revision,
                     timeline,
+                    selection,
                 }) => {
                     let timeline = timeline
                         .map(|id| id.parse())
                         .transpose()
                         .map_err(|_| BackupRequestError::Invalid("timeline"))?;
-                    let site = service.open_site(handle, folder()?).await?;
-                    Plan::reply(plan(
-                        &site,
+                    folder()?;
+
+                    let request = FindRequest {
                         timeline,
-                        restore_point(unix_ms.map(Timestamp::from_unix_ms), revision),
-                        handle.time().now,
-                    )?)
+                        point: restore_point(unix_ms.map(Timestamp::from_unix_ms), revision),
+                        selection,
+                        now: handle.time().now,
+                    };
+                    Plan::reply(planned_files(service.find_files(handle, request).await?))
                 }
                 Self::Read(Read { file, offset }) => {
                     Read::reply(read(&folder()?, &file, offset).await?)
@@ -204,44 +208,22 @@ pub fn restore_point(time: Option<Timestamp>, revision: Option<i64>) -> RestoreP
     point.unwrap_or(RestorePoint::Latest)
 }
 
-fn plan(
-    site: &Site,
-    timeline: Option<TimelineId>,
-    point: RestorePoint,
-    now: Timestamp,
-) -> Result<PlannedFiles, BackupRequestError> {
-    let catalog = &site.catalog;
-    let (plan, revision) = match catalog.plan(timeline, point) {
-        Ok(plan) => (plan, None),
-        Err(error) => {
-            // No file is written while no key changes, so a time may lie after the last one. The requesting member checks
-            // that against its history.
-            let last = error.fallback().ok_or(error)?;
-            match point {
-                RestorePoint::Latest => {}
-                RestorePoint::Time(time) if time <= now + CLOCK_TOLERANCE => {}
-                _ => return Err(BackupRequestError::NotCovered(last)),
-            }
-            (
-                catalog.plan(Some(last.timeline), RestorePoint::Revision(last.revision))?,
-                Some(last.revision),
-            )
-        }
-    };
+fn planned_files(found: FoundFiles) -> PlannedFiles {
+    let plan = found.plan;
+    let entries = [&plan.snapshot].into_iter().chain(&plan.earlier);
 
-    if let RestorePoint::Time(time) = point {
-        catalog.check_time(plan.timeline, time, now)?;
-    }
-
-    let plan = ViewPlan::new(catalog, plan);
-    Ok(PlannedFiles {
-        timeline: plan.files.timeline.to_string(),
-        revision,
-        readers: kvorum_admin_api::Secret(site.readers.to_text().to_string()),
-        files: plan.entries().map(|entry| entry.to_string()).collect(),
+    PlannedFiles {
+        timeline: plan.timeline.to_string(),
+        revision: found.fallback,
+        readers: kvorum_admin_api::Secret(plan.readers.to_text().to_string()),
+        files: entries
+            .chain(&plan.changes)
+            .map(ToString::to_string)
+            .collect(),
         earlier_files: plan.earlier.len(),
-        oldest_revision: plan.oldest_revision,
-    })
+        oldest_revision: found.oldest_revision,
+        window_files: Some(plan.window_files),
+    }
 }
 
 async fn read_spooled(

@@ -32,7 +32,7 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectStore, ObjectStoreExt as _, PutPayload};
 
-use crate::format::{BackupFile, ChangeLogError, EncryptionError};
+use crate::format::{BackupFile, ChangeLogError, EncryptionError, SnapshotFile};
 pub(crate) use config::S3Account;
 pub use config::{AllowedPaths, S3Config, TargetConfig};
 pub(crate) use known_files::{CorruptFile, KnownFiles};
@@ -47,6 +47,8 @@ pub(crate) const SITE_PREFIX: &str = "site-";
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Age after which a partial upload is considered abandoned.
 const MAX_UPLOAD_AGE: Duration = Duration::from_secs(24 * 3600);
+/// Size of the largest index that is read, in bytes. Its name does not authenticate it, so it may be anything.
+const INDEX_BYTES_MAX: u64 = 32 << 20;
 /// Maximum number of files that S3 deletes in one request.
 const S3_DELETIONS_MAX: usize = 1000;
 
@@ -414,6 +416,38 @@ impl BackupTarget {
             .map_err(|cause| self.file_error(file, cause))
     }
 
+    /// Writes the index that belongs to a snapshot.
+    pub(crate) async fn put_index(
+        &self,
+        snapshot: SnapshotFile,
+        content: Vec<Bytes>,
+    ) -> Result<(), TargetError> {
+        let content = PutPayload::from_iter(content);
+        self.check_exists().await?;
+        self.check_space(content.content_length())?;
+
+        let path = self.index_path(snapshot);
+        let written = self.unless_stalled(STALL_TIMEOUT, self.store.put(&path, content));
+        written
+            .await?
+            .map(drop)
+            .map_err(|cause| self.store_error(cause))
+    }
+
+    /// Reads the index that belongs to a snapshot, if it has a readable one.
+    pub(crate) async fn get_index(&self, snapshot: SnapshotFile) -> Option<Bytes> {
+        let read = async {
+            let response = self.store.get(&self.index_path(snapshot)).await.ok();
+            let response = response.filter(|response| response.meta.size <= INDEX_BYTES_MAX)?;
+            response.bytes().await.ok()
+        };
+        self.unless_stalled(STALL_TIMEOUT, read).await.ok()?
+    }
+
+    fn index_path(&self, snapshot: SnapshotFile) -> Path {
+        self.folder.clone().join(snapshot.index_name())
+    }
+
     /// Returns how many files the target deletes in one operation, which an interruption of this process cannot split.
     pub(crate) fn files_per_deletion(&self) -> usize {
         if self.directory.is_some() {
@@ -425,7 +459,13 @@ impl BackupTarget {
 
     /// Deletes files concurrently, ignoring those that do not exist. After an error, any of them may remain.
     pub(crate) async fn delete(&self, files: &[BackupFile]) -> Result<(), TargetError> {
-        let paths: Vec<_> = files.iter().map(|file| Ok(self.path(*file))).collect();
+        // An index goes first, because only its snapshot leads to it.
+        let indexes = files.iter().filter_map(|file| match file {
+            BackupFile::Snapshot(snapshot) => Some(self.index_path(*snapshot)),
+            BackupFile::Entry(_) => None,
+        });
+        let paths = indexes.chain(files.iter().map(|file| self.path(*file)));
+        let paths: Vec<_> = paths.map(Ok).collect();
         let mut deleted = self.store.delete_stream(stream::iter(paths).boxed());
         while let Some(result) = self.unless_stalled(STALL_TIMEOUT, deleted.next()).await? {
             match result {

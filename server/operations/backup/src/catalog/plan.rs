@@ -21,12 +21,21 @@ pub enum RestorePoint {
 
 impl RestorePoint {
     /// Returns `true` if an entry does not start after this point.
-    fn includes(self, entry: &Entry) -> bool {
+    pub(crate) fn includes(self, entry: &Entry) -> bool {
         match self {
             Self::Latest => true,
             Self::Revision(target) => entry.revision <= target,
             Self::Time(target) => entry.time <= target,
         }
+    }
+
+    /// Returns those of the consecutive change logs that lead to this point.
+    pub(crate) fn needed(self, changes: &[Entry]) -> &[Entry] {
+        // The search starts at the end, because a clock that was ahead leaves later times in the middle. The point may
+        // lie within the file after the last one that precedes it.
+        let last = changes.iter().rposition(|entry| self.includes(entry));
+        let count = last.map_or(0, |last| last + 1) + usize::from(matches!(self, Self::Time(_)));
+        &changes[..count.min(changes.len())]
     }
 
     /// Returns the last revision to restore from the last change log of a plan.
@@ -123,6 +132,16 @@ impl Catalog {
     ) -> Result<RestorePlan, PlanError> {
         debug_assert!(self.summarized.is_empty(), "the catalog is condensed");
 
+        let plan = self.timeline_with(id, point)?.plan(point);
+        Ok(plan.expect("the timeline has the point"))
+    }
+
+    /// Returns the most recent timeline that has a restore point, or the given one.
+    pub(crate) fn timeline_with(
+        &self,
+        id: Option<TimelineId>,
+        point: RestorePoint,
+    ) -> Result<Timeline, PlanError> {
         let mut timelines = self.timelines();
         timelines.retain(|timeline| id.is_none_or(|id| id == timeline.id));
         let newest = timelines
@@ -134,8 +153,9 @@ impl Catalog {
         } else {
             &timelines
         };
-        if let Some(plan) = candidates.iter().find_map(|timeline| timeline.plan(point)) {
-            return Ok(plan);
+        let has_point = |timeline: &&Timeline| timeline.plan(point).is_some();
+        if let Some(timeline) = candidates.iter().find(has_point) {
+            return Ok(timeline.clone());
         }
 
         let restorable = timelines
@@ -265,15 +285,9 @@ impl Timeline {
             RestorePoint::Time(target) => target <= end.time,
         };
 
-        // The search starts at the end, because a clock that was ahead leaves later times in the middle. The point may
-        // lie within the file after the last one that precedes it.
         let mut changes: Vec<Entry> = self.of_kind(EntryKind::Changes).collect();
         changes.retain(|entry| entry.end.revision > snapshot.revision);
-        let before = changes
-            .iter()
-            .rposition(is_entry_before)
-            .map_or(0, |last| last + 1);
-        changes.truncate(before + usize::from(matches!(point, RestorePoint::Time(_))));
+        changes.truncate(point.needed(&changes).len());
 
         is_covered.then_some(RestorePlan {
             timeline: self.id,

@@ -89,7 +89,7 @@ impl Timeline {
     }
 
     /// Returns the index of the first entry that a restore from `base` needs.
-    pub(super) fn first_needed(&self, base: Entry) -> usize {
+    pub(crate) fn first_needed(&self, base: Entry) -> usize {
         let is_later = |entry: &Entry| *entry == base || entry.end.revision > base.revision;
         let first_later = self.entries.iter().position(is_later).unwrap_or(0);
 

@@ -206,6 +206,17 @@ pub struct SnapshotFile {
     pub(crate) time: Timestamp,
 }
 
+impl SnapshotFile {
+    /// Returns the name of the index of the change logs that follow it. No listing has that file, and no restore needs it.
+    pub(crate) fn index_name(&self) -> String {
+        format!(
+            "index-{}-{}.age",
+            self.revision,
+            format_timestamp(self.time)
+        )
+    }
+}
+
 /// A file in the folder of a site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BackupFile {

@@ -36,6 +36,7 @@ use rustix::fs::{FlockOperation, flock};
 use super::initial_cluster::InitialMembers;
 use super::live_leases::KnownLeases;
 use super::options::RestoreOptions;
+use super::origin::RestoreOrigin;
 use super::record_queue::{RecordQueue, write_records};
 use super::site_state::{event_writes, restore_site};
 use crate::format::{LeaseTerms, full_lease};
@@ -329,6 +330,12 @@ impl RestoreJob {
             writes.extend(site.access.record_writes.clone());
 
             let restored = summary.revision;
+            let continued = RestoreOrigin {
+                restored_revision: restored,
+                first_revision: revision,
+            };
+            writes.extend(continued.writes());
+
             let detail =
                 format!("to revision {restored} from {origin}; any later changes are lost");
             writes.extend(event_writes(detail, &job.auth)?);

@@ -86,7 +86,7 @@ impl BackupTask {
         }
 
         let started = Instant::now();
-        let writer = match self.open_writer().await {
+        let mut writer = match self.open_writer().await {
             Ok(writer) => writer,
             // Both errors are transient: this task is about to be replaced, or the cluster key is about to arrive.
             // Retry on the next tick without reporting a failure.
@@ -130,6 +130,7 @@ impl BackupTask {
         );
 
         let revision = writer.revision();
+        writer.finder = self.service.0.finder.clone();
         self.is_summary_wrong = false;
         self.next_changes = Instant::now();
         self.status.succeeded(BackupStep::Connect);
@@ -348,8 +349,9 @@ impl BackupTask {
             continuous_from: snapshots.first().map(|first| first.revision),
         };
         let new_losses = add_losses(&mut inventory, &earlier, &present);
-        self.status.set_files(Some(folder), inventory.clone());
         self.summary = writer.site.catalog.condense(writer.head);
+        writer.finder.set_site(&writer.site);
+        self.status.set_files(Some(folder), inventory.clone());
         if let Some(summary) = &self.summary {
             let known = writer.site.folder.known();
             known.set_recent_from(summary.recent_from);

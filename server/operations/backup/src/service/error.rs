@@ -11,6 +11,8 @@ use crate::offline::OfflineError;
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     #[error(transparent)]
+    Find(#[from] crate::finder::FindError),
+    #[error(transparent)]
     Target(#[from] TargetError),
     #[error(transparent)]
     Encryption(#[from] EncryptionError),

@@ -20,7 +20,7 @@ use super::peer_spools::ReadPeerSpool;
 use super::settings::{self, InvalidSetting};
 use super::site_folder::UsedFolder;
 use crate::backup_target::{BackupTarget, TargetConfig, TargetError};
-use crate::site::Site;
+use crate::finder::{FileFinder, FindRequest, FoundFiles};
 
 /// Reason why this member cannot use backup settings.
 #[derive(Debug, thiserror::Error)]
@@ -51,6 +51,7 @@ pub(super) struct Shared {
     pub(super) report: watch::Sender<Option<BackupReport>>,
     /// The site's folder if this member can read it, and its contents, while this member reports on them.
     pub(super) files: watch::Sender<Option<(Option<BackupTarget>, BackupInventory)>>,
+    pub(super) finder: FileFinder,
     pub(super) snapshot: watch::Sender<SnapshotState>,
     /// Starts the next tick early, when a snapshot is requested or its upload has ended.
     pub(super) wake: Notify,
@@ -103,16 +104,17 @@ impl BackupService {
         self.0.files.borrow().as_ref()?.0.clone()
     }
 
-    /// Lists and authenticates the files in the site's folder.
-    pub async fn open_site(
+    /// Finds the files for a point of the backups.
+    pub async fn find_files(
         &self,
         handle: &MemberHandle,
-        folder: BackupTarget,
-    ) -> Result<Site, BackupError> {
+        request: FindRequest,
+    ) -> Result<FoundFiles, BackupError> {
         handle.wait_for_cluster_key().await;
         let key = settings::backup_key(&handle.settings().view(), self.host())?
             .ok_or(BackupError::KeyChanged)?;
-        Ok(Site::open(folder, &key, member_keys(handle, &key)?.readers()).await?)
+        let readers = member_keys(handle, &key)?.readers();
+        Ok(self.0.finder.find(&key, readers, request).await?)
     }
 
     /// Returns the public half of the recovery key, if there is one.

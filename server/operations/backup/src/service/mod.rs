@@ -55,6 +55,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kvorum_core::auth::AuthInfo;
+use kvorum_core::feature_level::FeatureLevel;
 use kvorum_member::{Error, MemberHandle, StateRows};
 use kvorum_pki::recovery_key::BackupKey;
 use kvorum_types::Timestamp;
@@ -464,6 +465,13 @@ impl BackupTask {
             .site
             .folder
             .location(BackupFile::Snapshot(snapshot.file));
+
+        // An earlier release would not delete the index with its snapshot.
+        if self.handle.feature_level().level >= FeatureLevel::V0_7
+            && let Err(error) = writer.save_index(archive).await
+        {
+            warn!(%error, "failed to save backup index; searches of this period will be slower");
+        }
 
         connect::remove_partial_files(writer.site.folder.clone()).await;
         if let Some(head) = self.own_head {

@@ -63,6 +63,7 @@ impl BackupTask {
                         .lost
                         .extend(last_known.iter().flat_map(|known| &known.lost));
                     self.summary = site.catalog.condense(None);
+                    self.service.0.finder.set_site(&site);
                     match last_known.filter(|_| listed.ranges.is_empty()) {
                         Some(inventory) => self.status.set_files(None, inventory),
                         None => self.status.set_files(Some(site.folder), listed),

@@ -170,6 +170,7 @@ impl BackupStatus {
 
     /// Records that this member is not saving backups.
     pub(super) fn set_idle(&mut self) {
+        self.shared.finder.clear();
         self.since = None;
         self.problems.clear();
         self.out_of_space.clear();

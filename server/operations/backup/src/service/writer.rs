@@ -20,6 +20,7 @@ use super::replaced_history::ReplacedHistory;
 use super::state_proof::add_proofs;
 use crate::backup_target::{BackupTarget, TargetError};
 use crate::catalog::{Catalog, CatalogSummary, Timeline};
+use crate::finder::FileFinder;
 use crate::format::{
     BackupFile, Digest, Entry, EntryKind, LeaseTable, LeaseUpdate, SnapshotFile, TimelineId,
     encode_rows, encrypt,
@@ -47,6 +48,8 @@ pub(super) struct Writer {
     pub(super) head: Option<Entry>,
     /// Leases as of `head`; `None` if this writer has not recorded them.
     leases: Option<SeenLeases>,
+    /// Learns of each file that is written.
+    pub(super) finder: FileFinder,
 }
 
 #[derive(Debug)]
@@ -112,6 +115,7 @@ impl Writer {
             position: history.position(),
             head: None,
             leases: None,
+            finder: FileFinder::default(),
         };
 
         if let Some(key) = previous_key {
@@ -311,6 +315,7 @@ impl Writer {
             end: salted(end, history),
             ..self.next_entry(history, EntryKind::Changes)
         };
+        self.finder.add_changes(&log.records);
         self.append_encrypted(history, entry, log.encode()).await?;
         self.position = end;
         self.leases = leases;
@@ -387,6 +392,19 @@ impl Writer {
         } = &mut self.site;
         folder.known().set_intact(entry.content(), snapshot.bytes);
         catalog.add_snapshot_file(snapshot.file, snapshot.bytes);
+        Ok(())
+    }
+
+    /// Saves the index of the change logs between the last two snapshots.
+    pub(super) async fn save_index(&self, history: &impl History) -> Result<(), BackupError> {
+        let mut timelines = self.site.catalog.timelines().into_iter();
+        let own = timelines.find(|timeline| Some(timeline.head()) == self.head);
+
+        let index = own.and_then(|own| self.finder.finish_segment(&self.site, &own));
+        if let Some((snapshot, content)) = index {
+            let keys = history.keys()?;
+            self.site.put_index(&keys, snapshot, &content).await?;
+        }
         Ok(())
     }
 
@@ -521,6 +539,7 @@ impl Writer {
 
         folder.known().set_intact(file, bytes);
         self.site.catalog.add(entry);
+        self.finder.add_entry(entry);
         self.head = Some(entry);
         Ok(())
     }

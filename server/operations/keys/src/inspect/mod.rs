@@ -1,9 +1,12 @@
 //! Reports about one member's store, for the console and the health checks. No client request depends on them.
 //!
-//! They own no state, and read through [`StoreReader`]. Each file adds methods to [`Inspector`].
+//! They own no state, and read through `records`, so they work on an excerpt of the backups too.
+//! Each file adds methods to [`Inspector`].
 
 pub mod changes;
 mod compaction_plans;
+pub mod deleted_keys;
+pub mod key_history;
 pub mod key_search;
 mod latest_changes;
 mod lease_report;
@@ -11,13 +14,17 @@ mod lock_report;
 pub mod prefix_listing;
 mod prefix_usage;
 pub(crate) mod record_cursor;
+pub(crate) mod records;
 mod revision_times;
 pub mod stamps;
 
+use std::sync::Arc;
+
 use kvorum_core::auth::{RequiredPermission, required_permissions};
 use kvorum_core::mvcc::interval_set::IntervalSet;
-use kvorum_member::{Error, MemberHandle, StoreReader, request_memory};
+use kvorum_member::{Error, MemberHandle, request_memory};
 
+use records::{HeldExcerpt, Records};
 pub use revision_times::RevisionAtTime;
 
 /// Builds the reports of a member. Cheap to create and clone.
@@ -26,6 +33,8 @@ pub struct Inspector {
     handle: MemberHandle,
     /// The keys that listings, searches and changes have.
     scope: IntervalSet,
+    /// Read instead of the member's store.
+    excerpt: Option<Arc<HeldExcerpt>>,
 }
 
 impl Inspector {
@@ -34,12 +43,18 @@ impl Inspector {
         Self {
             handle: member.clone(),
             scope: IntervalSet::all(),
+            excerpt: None,
         }
     }
 
     /// Leaves the keys outside `scope` out of listings, searches and changes, and requires no permission for them.
     pub(crate) fn within(self, scope: IntervalSet) -> Self {
         Self { scope, ..self }
+    }
+
+    /// Reads an excerpt of the backups, if there is one.
+    pub(crate) fn reading(self, excerpt: Option<Arc<HeldExcerpt>>) -> Self {
+        Self { excerpt, ..self }
     }
 
     /// Returns the permissions that are required to report on the keys in `[from, end)`.
@@ -66,8 +81,8 @@ impl Inspector {
         request_memory::spawn_blocking(move || report(&self)).await?
     }
 
-    fn store(&self) -> StoreReader<'_> {
-        self.handle.store()
+    fn store(&self) -> Records<'_> {
+        Records::new(self.handle.store(), self.excerpt.as_deref())
     }
 
     /// Returns the latest revision, and the oldest one that can be read.

@@ -6,7 +6,8 @@ use std::collections::VecDeque;
 
 use kvorum_core::backend::Record;
 use kvorum_core::{Error, Revision};
-use kvorum_member::StoreReader;
+
+use super::records::Records;
 
 /// Limits of what is read ahead.
 const AHEAD_RECORDS_MAX: usize = 128;
@@ -27,10 +28,10 @@ pub(crate) struct RecordCursor {
 }
 
 impl RecordCursor {
-    /// Like [`StoreReader::change`].
+    /// Like [`Records::change`].
     pub(crate) fn change(
         &mut self,
-        store: StoreReader<'_>,
+        store: Records<'_>,
         revision: Revision,
     ) -> Result<Option<Record>, Error> {
         while self

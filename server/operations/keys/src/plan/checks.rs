@@ -107,10 +107,7 @@ pub(super) struct Capacity {
 
 impl Capacity {
     pub(super) fn new(reader: &Reader, source: &Source<'_>) -> Self {
-        let needs_history = matches!(
-            source,
-            Source::History(_) | Source::Entry(_) | Source::Namespace(_)
-        );
+        let needs_history = source.is_in_history();
         let room = reader.store.member.write_room(needs_history);
         Self {
             free_bytes: room.quota_bytes(),
@@ -144,7 +141,7 @@ impl Capacity {
         }
 
         let remedy = match source {
-            Source::History(_) | Source::Entry(_) => {
+            _ if source.is_in_history() => {
                 "Save them with `kvorum keys export PREFIX --revision N`. Then raise the limit, or compact the history and import that file"
             }
             _ => "Raise the limit, or compact the history",

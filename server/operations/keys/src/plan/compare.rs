@@ -192,7 +192,7 @@ impl<'a> Comparison<'a> {
         while let Some(keys) = &mut self.prunable
             && let Some(key) = keys.next(&self.reader).await?
         {
-            if !self.source.contains(&self.reader, &key).await? {
+            if !self.source.contains(&key)? {
                 return Ok(Some(SourceKey::Unwanted(key)));
             }
         }

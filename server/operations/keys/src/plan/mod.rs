@@ -24,7 +24,7 @@ use std::time::Duration;
 use kvorum_admin_api::plan::{
     ApplyPlanRequest, KeyPlan, KeySource, PastState, PlanAction, PlanRequest,
 };
-use kvorum_admin_api::{BulkChange, BulkChangeKind, ByteString, ErrorCode};
+use kvorum_admin_api::{BulkChange, BulkChangeKind, ByteString};
 use kvorum_core::auth::KeyAccess;
 use kvorum_member::{AdminError, Admission, Error, request_memory};
 use kvorum_types::Timestamp;
@@ -33,11 +33,12 @@ use crate::bulk::{BulkPermit, Requester};
 use crate::inspect::changes::EntryRevisions;
 use crate::store::KeyStore;
 use crate::store::input::{decode_bytes, not_empty, positive_revision};
+use crate::store::past::BackupPoint;
 use crate::text::quote;
 use crate::values::masking::key_mask;
 use compare::{Comparison, Options};
 use file::KeyFile;
-use source::{BackupKeys, NamespaceKeys, Reader, Scope, Source, StoredKeys};
+use source::{NamespaceKeys, Reader, Scope, Source, StoredKeys};
 use write::Writer;
 
 pub use upload::Upload;
@@ -95,13 +96,16 @@ pub async fn apply(
         excluded: decode_all("exclude", &request.exclude)?,
     };
 
+    let past = past_state(&comparison, &request.plan).await?;
+    let is_from_backups = past.as_ref().is_some_and(|past| past.timeline.is_some());
     let kind = match request.plan.source {
-        KeySource::Revision(_) | KeySource::Namespace(_) => BulkChangeKind::Restore,
-        KeySource::Backup(_) => BulkChangeKind::RestoreBackup,
+        _ if is_from_backups => BulkChangeKind::RestoreBackup,
+        KeySource::Revision(_) | KeySource::Backup(_) | KeySource::Namespace(_) => {
+            BulkChangeKind::Restore
+        }
         KeySource::Copy(_) => BulkChangeKind::Copy,
         KeySource::Rename(_) => BulkChangeKind::Rename,
     };
-    let past = past_state(&comparison, &request.plan).await?;
     let source_revision = past.map_or(revision, |past| past.revision);
 
     let Scope { key, is_prefix } = &comparison.scope;
@@ -247,12 +251,13 @@ async fn open(
             return Err(Error::FutureRevision.into());
         }
         (KeySource::Revision(past), None) => {
-            let past = StoredKeys::new(scope.clone(), positive_revision("revision", *past)?);
-            Source::History(past)
+            let past = positive_revision("revision", *past)?;
+            let store = store.at(&scope.key, scope.is_prefix, past).await?;
+            Source::History(StoredKeys::new(scope.clone(), past), reader.of(store))
         }
         (KeySource::Revision(past), Some(last)) if request.is_prefix && !request.prune => {
             let revisions = EntryRevisions {
-                first: Some(past + 1),
+                first: past + 1,
                 last,
                 only: request.undo_only.clone(),
             };
@@ -263,15 +268,11 @@ async fn open(
                 "rolling back an entry requires a prefix and a revision, and cannot prune";
             return Err(AdminError::unprocessable(message));
         }
-        (KeySource::Backup(_), None) if !requester.is_root => {
-            return Err(AdminError::new(
-                ErrorCode::Forbidden,
-                "reading the backups requires the root role",
-            ));
-        }
         (KeySource::Backup(view), None) => {
-            let view = store.backups().get(view, Some(&requester.actor.name))?;
-            Source::Backup(BackupKeys::new(view, scope.clone())?)
+            let point = BackupPoint::from_view(view)?;
+            let store = store.in_backup(&point, &scope.key, scope.is_prefix).await?;
+            let keys = StoredKeys::new(scope.clone(), point.revision);
+            Source::History(keys, reader.of(store))
         }
         (KeySource::Namespace(_), None) if request.overwrite || request.prune => {
             let message = "bringing back a namespace neither overwrites nor deletes keys";
@@ -306,7 +307,8 @@ async fn entry_source(
     scope: &Scope,
     revisions: EntryRevisions,
 ) -> Result<Source<'static>, AdminError> {
-    let store = &reader.store;
+    let EntryRevisions { first, last, .. } = revisions;
+    let store = reader.store.during(&scope.key, first, last).await?;
     let mask = key_mask(&store.member);
     let mut found = store
         .entry(reader.auth_info.clone(), scope.key.clone(), mask, revisions)
@@ -318,7 +320,7 @@ async fn entry_source(
     // A key that the entry created and deleted again needs no undoing, and may be someone else's by now.
     found.keys.retain(|(_, span)| span.existed || span.exists);
     found.keys.sort_by_key(|(_, span)| !span.existed);
-    Ok(Source::Entry(found.keys.into_iter()))
+    Ok(Source::Entry(found.keys.into_iter(), reader.of(store)))
 }
 
 /// Returns the earlier state that a plan restores, if it is a rollback.
@@ -326,27 +328,18 @@ async fn past_state(
     comparison: &Comparison<'_>,
     request: &PlanRequest,
 ) -> Result<Option<PastState>, AdminError> {
-    let (revision, time, timeline) = match (&comparison.source, &request.source) {
-        (Source::Backup(keys), _) => {
-            let read = keys.view.read(|view| Ok((view.time(), view.timeline())));
-            let (time, timeline) = read.await?;
-            (keys.revision, time, Some(timeline.to_string()))
-        }
-        (Source::Namespace(NamespaceKeys { past, revision, .. }), _) => {
-            (*revision, past.store.revision_time(*revision).await?, None)
-        }
-        (_, KeySource::Revision(past)) => (
-            *past,
-            comparison.reader.store.revision_time(*past).await?,
-            None,
-        ),
+    let (revision, store) = match (&comparison.source, &request.source) {
+        (Source::History(keys, past), _) => (keys.revision, &past.store),
+        (Source::Entry(_, past), KeySource::Revision(revision)) => (*revision, &past.store),
+        (Source::Namespace(NamespaceKeys { past, revision, .. }), _) => (*revision, &past.store),
         _ => return Ok(None),
     };
 
+    let time = store.revision_time(revision).await?;
     Ok(Some(PastState {
         revision,
         unix_ms: time.map(Timestamp::unsigned_ms),
-        timeline,
+        timeline: store.timeline(),
     }))
 }
 

@@ -140,7 +140,7 @@ pub(super) async fn find_missing(
     }
 
     let past_revision = last_intact_revision(reader, &own_key, source, revision).await?;
-    let past_reader = reader.clone();
+    let past_reader = reader.of(reader.store.at(&scope.key, true, past_revision).await?);
     let past = Registry {
         reader: &past_reader,
         revision: past_revision,
@@ -200,7 +200,7 @@ async fn last_intact_revision(
         let auth_info = reader.auth_info.clone();
         let page = reader
             .store
-            .history(auth_info, key.to_vec(), before, VERSIONS_PAGE)
+            .past_history(auth_info, key.to_vec(), before, VERSIONS_PAGE)
             .await?;
 
         for change in &page.changes {
@@ -219,7 +219,10 @@ async fn last_intact_revision(
             }
             latest = change.revision.main - 1;
         }
-        next = page.is_truncated.then_some(latest + 1);
+        if let Some(error) = page.past.error {
+            return Err(AdminError::unavailable(error));
+        }
+        next = page.next.map(|next| next.min(latest + 1));
     }
 
     let problem = if has_existed && !is_wanted {

@@ -1,8 +1,5 @@
 //! The sources of a plan. Each yields the keys that should exist.
 
-use std::sync::Arc;
-
-use kvorum_core::mvcc::key_scan::PAGE_KEY_BYTES;
 use kvorum_core::mvcc::prefix_usage::UsageScan;
 use kvorum_member::{AdminError, AuthInfo, Error};
 use kvorum_proto::mvccpb::KeyValue;
@@ -12,10 +9,6 @@ use crate::inspect::changes::KeySpan;
 use crate::inspect::record_cursor::RecordCursor;
 use crate::store::KeyStore;
 use crate::store::key_range::KeyInterval;
-use crate::store::open_backups::OpenView;
-
-/// Maximum number of keys that are read from a backup at a time.
-const PAGE_KEYS: usize = 200;
 
 /// One key, or the keys with a prefix.
 #[derive(Clone, Debug)]
@@ -46,6 +39,14 @@ pub(super) struct Reader {
 }
 
 impl Reader {
+    /// Returns the same user's reader of another store, such as one that is pinned to the backups.
+    pub(super) fn of(&self, store: KeyStore) -> Self {
+        Self {
+            store,
+            auth_info: self.auth_info.clone(),
+        }
+    }
+
     pub(super) fn check_read(&self, scope: &Scope) -> Result<(), AdminError> {
         let store = &self.store;
         store.check_read(&store.current(self.auth_info.clone()), &scope.interval())
@@ -74,7 +75,7 @@ impl Reader {
 
     /// Returns the modification revision that a key had at a revision, without reading its value or checking permissions.
     pub(super) fn mod_revision(&self, key: &[u8], at: i64) -> Result<Option<i64>, AdminError> {
-        let store = self.store.member.store();
+        let store = self.store.records();
         let (compacted, revision) =
             store.look_up(|index| (index.compacted(), index.revision_at(key, at)));
 
@@ -175,85 +176,6 @@ impl SourceKey {
     }
 }
 
-/// The keys of a scope in an open backup.
-pub(super) struct BackupKeys {
-    pub(super) view: Arc<OpenView>,
-    pub(super) revision: i64,
-    scope: Scope,
-    page: std::vec::IntoIter<Wanted>,
-    /// Start of the next page.
-    from: Vec<u8>,
-}
-
-impl BackupKeys {
-    /// Returns an error if the backup is not open yet.
-    pub(super) fn new(view: Arc<OpenView>, scope: Scope) -> Result<Self, AdminError> {
-        let status = view.status();
-        let revision = status.revision.ok_or_else(|| {
-            let problem = status
-                .error
-                .as_deref()
-                .unwrap_or("the backup is still being opened");
-            AdminError::conflict(problem)
-        })?;
-
-        Ok(Self {
-            view,
-            revision,
-            scope,
-            page: Vec::new().into_iter(),
-            from: Vec::new(),
-        })
-    }
-
-    async fn next(&mut self) -> Result<Option<Wanted>, AdminError> {
-        if let Some(wanted) = self.page.next() {
-            return Ok(Some(wanted));
-        }
-
-        let (scope, from) = (self.scope.clone(), self.from.clone());
-        let page = self
-            .view
-            .read(move |view| {
-                let mut keys = view.keys(&scope.key, &from, PAGE_KEYS)?;
-                keys.retain(|(key, _)| scope.is_prefix || *key == scope.key);
-
-                let (mut page, mut bytes) = (Vec::new(), 0);
-                for (key, version) in keys {
-                    let value = view.value(version, usize::MAX)?;
-                    bytes += value.len();
-                    page.push(Wanted {
-                        key,
-                        value,
-                        is_leased: version.is_leased,
-                        version: Some(version.mod_revision),
-                        origin: None,
-                    });
-                    if bytes >= PAGE_KEY_BYTES {
-                        break;
-                    }
-                }
-                Ok(page)
-            })
-            .await?;
-
-        if let Some(last) = page.last() {
-            self.from = [&last.key[..], &[0]].concat();
-        }
-        self.page = page.into_iter();
-        Ok(self.page.next())
-    }
-
-    async fn contains(&self, key: &[u8]) -> Result<bool, AdminError> {
-        let key = key.to_vec();
-        let found = self.view.read(move |view| {
-            let first = view.keys(&key, &key, 1)?.pop();
-            Ok(first.is_some_and(|(first, _)| first == key))
-        });
-        found.await
-    }
-}
-
 /// The keys that bring back a Kubernetes namespace.
 pub(super) struct NamespaceKeys {
     /// Reads the keys at `revision`.
@@ -266,11 +188,10 @@ pub(super) struct NamespaceKeys {
 }
 
 pub(super) enum Source<'a> {
-    /// The same keys at an earlier revision.
-    History(StoredKeys),
+    /// The same keys at an earlier revision, and the reader that has it.
+    History(StoredKeys, Reader),
     /// The keys of an entry in the list of changes, each as it was before the entry. Those that did not exist come last.
-    Entry(std::vec::IntoIter<(Vec<u8>, KeySpan)>),
-    Backup(BackupKeys),
+    Entry(std::vec::IntoIter<(Vec<u8>, KeySpan)>, Reader),
     File(Box<KeyFile<'a>>),
     Namespace(NamespaceKeys),
     /// Other keys, at the revision of the comparison.
@@ -297,6 +218,16 @@ impl Source<'_> {
         }
     }
 
+    /// Returns `true` if a compaction would take the source away.
+    pub(super) fn is_in_history(&self) -> bool {
+        match self {
+            Self::History(_, past)
+            | Self::Entry(_, past)
+            | Self::Namespace(NamespaceKeys { past, .. }) => past.store.timeline().is_none(),
+            _ => false,
+        }
+    }
+
     /// Returns the next key, given the scope that is written and the revision of the comparison.
     pub(super) async fn next(
         &mut self,
@@ -306,12 +237,14 @@ impl Source<'_> {
         revision: i64,
     ) -> Result<Option<SourceKey>, AdminError> {
         let wanted = match self {
-            Self::History(keys) => {
-                let Some(key) = keys.next(reader).await? else {
+            Self::History(keys, past) => {
+                let Some(key) = keys.next(past).await? else {
                     return Ok(None);
                 };
-                if reader.mod_revision(&key, keys.revision)?
-                    == reader.mod_revision(&key, revision)?
+                // In another timeline, the same revision can have another value.
+                if past.store.timeline().is_none()
+                    && past.mod_revision(&key, keys.revision)?
+                        == reader.mod_revision(&key, revision)?
                 {
                     let store = reader.store.member.store();
                     let latest = store.look_up(|index| index.latest(&key));
@@ -319,19 +252,18 @@ impl Source<'_> {
                     return Ok(Some(SourceKey::Untouched { key, is_leased }));
                 }
 
-                let kv = reader.get(cursor, &key, keys.revision).await?;
+                let kv = past.get(cursor, &key, keys.revision).await?;
                 Some(Wanted::stored(key, &kv.ok_or(Error::Compacted)?))
             }
-            Self::Entry(keys) => {
+            Self::Entry(keys, past) => {
                 let Some((key, span)) = keys.next() else {
                     return Ok(None);
                 };
-                match reader.get(cursor, &key, span.first - 1).await? {
+                match past.get(cursor, &key, span.first - 1).await? {
                     Some(kv) => Some(Wanted::stored(key, &kv)),
                     None => return Ok(Some(SourceKey::Unwanted(key))),
                 }
             }
-            Self::Backup(keys) => keys.next().await?,
             Self::File(file) => file.next().await?.map(|line| Wanted {
                 key: line.key,
                 value: line.value,
@@ -368,12 +300,11 @@ impl Source<'_> {
     }
 
     /// Returns `true` if the source has a key. Call it only after the last key was read.
-    pub(super) async fn contains(&self, reader: &Reader, key: &[u8]) -> Result<bool, AdminError> {
+    pub(super) fn contains(&self, key: &[u8]) -> Result<bool, AdminError> {
         match self {
-            Self::History(keys) => Ok(reader.mod_revision(key, keys.revision)?.is_some()),
-            Self::Backup(keys) => keys.contains(key).await,
+            Self::History(keys, past) => Ok(past.mod_revision(key, keys.revision)?.is_some()),
             Self::File(file) => Ok(file.contains(key)),
-            Self::Entry(_) | Self::Namespace(_) | Self::Copy { .. } => {
+            Self::Entry(..) | Self::Namespace(_) | Self::Copy { .. } => {
                 unreachable!("these sources do not prune")
             }
         }

@@ -1,17 +1,18 @@
-//! Key reads on behalf of a user. `writes` has the changes.
+//! Key reads on behalf of a user. `writes` has the changes, and `past` continues the history in the backups.
 //!
-//! All reads are served from this member's applied state, so the console works without a quorum.
+//! All other reads are served from this member's applied state, so the console works without a quorum.
 
 pub(crate) mod bulk_status;
 pub mod input;
 pub mod key_range;
-pub mod open_backups;
+pub mod past;
 mod writes;
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use kvorum_admin_api::past::PastSearch;
 use kvorum_admin_api::plan::TxnSize;
 use kvorum_admin_api::{ErrorCode, KeyMask};
 use kvorum_core::auth::{AccessDecision, KeyAccess};
@@ -29,14 +30,16 @@ use kvorum_telemetry::history::{RequestCounters, RequestType};
 use kvorum_types::Timestamp;
 
 use crate::inspect::changes::{EntryKeys, EntryRevisions};
+use crate::inspect::key_history::RetainedChange;
 use crate::inspect::key_search::{KeySearchRequest, KeySearchResult};
 use crate::inspect::prefix_listing::{KeyListing, KeyListingEntry, yield_after};
 use crate::inspect::record_cursor::RecordCursor;
+use crate::inspect::records::{HeldExcerpt, Records};
 use crate::inspect::{Inspector, RevisionAtTime};
 use crate::text::named_count;
 use bulk_status::BulkChanges;
 use key_range::KeyInterval;
-use open_backups::OpenBackups;
+use past::{BackupAccess, Excerpts};
 
 /// Value size limit in listings and search results, in bytes.
 pub const PREVIEW_BYTES: usize = 120;
@@ -98,12 +101,15 @@ pub struct KeyAt {
 #[derive(Debug)]
 pub struct KeyRevisions {
     /// Changes, newest first.
-    pub changes: Vec<kvorum_member::RetainedChange>,
+    pub changes: Vec<RetainedChange>,
     /// Whether older retained changes were omitted.
     pub is_truncated: bool,
     /// −1 if the store was never compacted.
     pub compact_revision: i64,
     pub current_revision: i64,
+    /// `before` for the next page, which may repeat the last change.
+    pub next: Option<i64>,
+    pub past: PastSearch,
 }
 
 /// Write through the admin API, as the request of etcd's API that it corresponds to.
@@ -126,7 +132,11 @@ pub struct CountedWrite<'a> {
 pub struct KeyStore {
     pub(crate) member: MemberHandle,
     pub(crate) bulk: Arc<BulkChanges>,
-    backups: Arc<OpenBackups>,
+    excerpts: Arc<Excerpts>,
+    /// Set by [`Self::with_backups`].
+    backups: Option<Arc<dyn BackupAccess>>,
+    /// Read instead of the member's store; see [`Self::at`].
+    excerpt: Option<Arc<HeldExcerpt>>,
     time_search: Arc<tokio::sync::Mutex<()>>,
     requests: Arc<RequestCounters>,
     traffic: TrafficRecorder,
@@ -135,12 +145,14 @@ pub struct KeyStore {
 }
 
 impl KeyStore {
-    /// Creates the store. Its clones share the bulk operation and the open backups.
+    /// Creates the store. Its clones share the bulk operation and the excerpts of the backups.
     #[must_use]
     pub fn new(member: MemberHandle) -> Self {
         Self {
             bulk: Arc::default(),
-            backups: Arc::default(),
+            excerpts: Arc::default(),
+            backups: None,
+            excerpt: None,
             time_search: Arc::default(),
             requests: member.telemetry().history().new_request_counters(),
             traffic: member.telemetry().traffic().new_recorder(),
@@ -171,7 +183,17 @@ impl KeyStore {
 
     fn inspector(&self) -> Inspector {
         let scope = self.scope.as_deref().cloned();
-        Inspector::new(&self.member).within(scope.unwrap_or_else(IntervalSet::all))
+        Inspector::new(&self.member)
+            .within(scope.unwrap_or_else(IntervalSet::all))
+            .reading(self.excerpt.clone())
+    }
+
+    pub(crate) fn records(&self) -> Records<'_> {
+        Records::new(self.member.store(), self.excerpt.as_deref())
+    }
+
+    fn latest_revision(&self) -> i64 {
+        self.member.store().look_up(|index| index.current())
     }
 
     /// Checks that the user may still read the keys of `range` that this store reports on.
@@ -185,12 +207,6 @@ impl KeyStore {
         Ok(self
             .member
             .authorize(&auth_info, &inspector.required(b"", None))?)
-    }
-
-    /// Returns the backups that are open on this member.
-    #[must_use]
-    pub fn backups(&self) -> &OpenBackups {
-        &self.backups
     }
 
     /// Counts a write in the request metrics, and in the traffic of its user and of the prefix of `key`.
@@ -293,8 +309,8 @@ impl KeyStore {
         revision: i64,
     ) -> Result<KeyNames, AdminError> {
         self.check_read(&self.current(auth_info), &KeyInterval::prefix(prefix))?;
-        self.member.store().reserve_memory().await?;
-        let index = self.member.store().index()?;
+        self.records().reserve_memory().await?;
+        let index = self.records().index()?;
         let mut scan = KeyScan::new(&index, prefix, from, revision)?;
 
         let mut keys = Vec::new();
@@ -359,9 +375,13 @@ impl KeyStore {
     ) -> Result<KeyListing, AdminError> {
         let auth_info = self.current(auth_info);
         let inspector = self.inspector();
-        Ok(inspector
-            .list_prefix(&auth_info, request, HEAD_BYTES)
-            .await?)
+        let listed = inspector.list_prefix(&auth_info, request, HEAD_BYTES);
+
+        let mut page = listed.await?;
+        if self.excerpt.is_some() {
+            page.current_revision = self.latest_revision();
+        }
+        Ok(page)
     }
 
     /// Returns the size of a listing and cursors into it. Scans every key under `prefix`.
@@ -410,15 +430,22 @@ impl KeyStore {
         key: &[u8],
         revision: i64,
     ) -> Result<KeyAt, AdminError> {
-        let store = self.member.store();
+        let store = self.records();
         store.reserve_memory().await?;
 
         let auth_info = self.current(auth_info);
         let required = || vec![RequiredPermission::read(key, &[])];
         let permit = self.member.begin_read(&auth_info, required)?;
         let (at, current_revision, stored) = store.look_up(|index| {
-            let at = readable_revision(index, revision)?;
-            Ok::<_, Error>((at, index.current(), index.revision_at(key, at)))
+            // The index of an excerpt ends at the last change of its keys.
+            let (at, current) = match &self.excerpt {
+                Some(excerpt) if (excerpt.base..=excerpt.last).contains(&revision) => {
+                    (revision, self.latest_revision())
+                }
+                Some(_) => return Err(Error::Compacted),
+                None => (readable_revision(index, revision)?, index.current()),
+            };
+            Ok((at, current, index.revision_at(key, at)))
         })?;
         let read = |stored| {
             let record = cursor.change(store, stored)?;
@@ -453,7 +480,7 @@ impl KeyStore {
         read.found.map(|kv| kv.value).ok_or(Error::Compacted.into())
     }
 
-    /// Returns up to `limit` of the latest retained changes of a key before a revision.
+    /// Returns up to `limit` of the latest changes of a key before a revision, from the store's history.
     pub async fn history(
         &self,
         auth_info: AuthInfo,
@@ -468,20 +495,29 @@ impl KeyStore {
         let limit = named_count(std::iter::repeat_n(key.len(), limit));
 
         // Versions that are not cached are read from disk one by one.
-        let revisions = Inspector::new(&self.member).run(move |_| {
-            let (changes, is_truncated) = member
-                .store()
-                .key_history(&auth_info, &key, before, limit)?;
-            let status = member.status();
+        let revisions = Inspector::new(&self.member).run(move |inspector| {
+            let required = || vec![RequiredPermission::read(&key, &[])];
+            let permit = member.begin_read(&auth_info, required)?;
+            let (mut changes, newest) = (Vec::new(), before.saturating_sub(1));
+            let is_truncated = inspector.add_key_changes(&mut changes, &key, newest, limit)?;
+            member.finish_read(&auth_info, permit, required)?;
 
+            let (compact_revision, current_revision) = member
+                .store()
+                .look_up(|index| (index.compacted(), index.current()));
             Ok(KeyRevisions {
                 changes,
                 is_truncated,
-                compact_revision: status.compact_revision,
-                current_revision: status.revision,
+                compact_revision,
+                current_revision,
+                next: None,
+                past: PastSearch::default(),
             })
         });
-        Ok(revisions.await?)
+
+        let mut found = revisions.await?;
+        self.continue_history(&mut found, before);
+        Ok(found)
     }
 
     /// Returns the time and user of each revision. Pass only revisions of keys that the user has read.
@@ -489,7 +525,7 @@ impl KeyStore {
         &self,
         revisions: Vec<i64>,
     ) -> Result<Vec<Option<ChangeStamp>>, AdminError> {
-        let inspector = Inspector::new(&self.member);
+        let inspector = self.inspector();
         let stamps = inspector.run(move |inspector| inspector.stamps(&revisions));
         Ok(stamps.await?)
     }
@@ -513,8 +549,7 @@ impl KeyStore {
         Ok(revision.await?)
     }
 
-    /// Returns what the author of revision `last` changed under `prefix`, from revision `first` on, or else in the entry
-    /// that ends there. Its `diffs` are empty.
+    /// Returns what the author of revision `last` changed under `prefix`, from revision `first` on. Its `diffs` are empty.
     pub async fn entry(
         &self,
         auth_info: AuthInfo,
@@ -536,19 +571,16 @@ impl KeyStore {
         });
 
         found.await?.ok_or_else(|| {
-            let start = first.map_or_else(String::new, |first| {
-                format!("begins at revision {first} and ")
-            });
             AdminError::new(
                 ErrorCode::NotFound,
-                format!("no entry of these changes {start}ends at revision {last}"),
+                format!("no entry of these changes begins at revision {first} and ends at revision {last}"),
             )
         })
     }
 
     /// Returns the time of a revision, if it has one.
     pub async fn revision_time(&self, revision: i64) -> Result<Option<Timestamp>, AdminError> {
-        let inspector = Inspector::new(&self.member);
+        let inspector = self.inspector();
         let times = inspector.run(move |inspector| inspector.revision_times(&[revision]));
         Ok(times.await?.pop().flatten())
     }

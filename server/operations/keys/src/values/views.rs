@@ -1,6 +1,7 @@
 //! Converts store results to API types. Masked values are withheld, and large ones truncated.
 
-use kvorum_admin_api::changes::ChangeDetail;
+use kvorum_admin_api::backups::{BackupEntry, BackupListing};
+use kvorum_admin_api::changes::{ChangeDetail, RevisionRange};
 use kvorum_admin_api::display;
 use kvorum_admin_api::{
     ByteString, ChangeKind, CommonPrefix, KeyDetail, KeyHistory, KeyListing, KeyMask, KeyOutline,
@@ -13,10 +14,13 @@ use tokio::sync::Semaphore;
 
 use crate::inspect::changes::EntryKeys;
 use crate::inspect::changes::EntryRevisions;
+use crate::inspect::deleted_keys::Folder;
 use crate::inspect::key_search::KeySearchResult;
 use crate::inspect::prefix_listing::KeyListingEntry;
 use crate::inspect::{prefix_listing, stamps};
-use crate::store::{KeyAt, KeyRevisions, KeyStore, PREVIEW_BYTES};
+use crate::store::key_range::KeyInterval;
+use crate::store::past::BackupPoint;
+use crate::store::{HEAD_BYTES, KeyAt, KeyRevisions, KeyStore, PREVIEW_BYTES};
 use crate::text::{named_count, shortened, truncate_utf8};
 use crate::values::difference::key_diff;
 use crate::values::masking::key_mask;
@@ -29,6 +33,9 @@ const HISTORY_BYTES: usize = 1024;
 /// Number of keys of an entry whose values are sent, and the size limit of each value in bytes.
 const DIFFS_MAX: usize = 50;
 const VALUE_BYTES_MAX: usize = 16 * 1024;
+
+/// Number of folders and keys in a page of a view of the backups.
+const BACKUP_PAGE_ENTRIES: usize = 100;
 
 /// Decodes or compares values on the blocking pool.
 ///
@@ -72,6 +79,68 @@ pub fn listing(prefix: &[u8], page: prefix_listing::KeyListing, mask: &KeyMask) 
     }
 
     listing
+}
+
+/// Returns one page of a folder in the backups, from the key `from` on, with its deleted keys.
+pub async fn backup_listing(
+    store: &KeyStore,
+    auth_info: AuthInfo,
+    point: &BackupPoint,
+    prefix: Vec<u8>,
+    from: Vec<u8>,
+) -> Result<BackupListing, AdminError> {
+    let (store, oldest_revision) = store.with_deleted_keys(point, &prefix).await?;
+    let range = KeyInterval::prefix(&prefix);
+    let folder = Folder {
+        prefix,
+        revision: point.revision,
+        oldest_revision,
+    };
+
+    let listed = store.inspect(auth_info, &range, move |inspector| {
+        let page = inspector.list_with_deleted(&folder, &from, BACKUP_PAGE_ENTRIES, HEAD_BYTES)?;
+        let before_deletion = from.is_empty().then(|| inspector.before_deletion(&folder));
+        Ok((page, before_deletion.transpose()?.flatten()))
+    });
+    let ((rows, next), before_deletion) = listed.await?;
+
+    let mask = key_mask(&store.member);
+    let mut keys: Vec<KeySummary> = rows
+        .iter()
+        .filter_map(|row| Some(summary(row.pair.as_ref()?, row.bytes as usize, &mask)))
+        .collect();
+    add_stamps(&store, &mut keys).await?;
+
+    let mut keys = keys.into_iter();
+    let entries = rows.into_iter().map(|row| {
+        let summary = row.pair.and_then(|_| keys.next());
+        BackupEntry {
+            key: ByteString::new(&row.key),
+            is_folder: row.is_folder,
+            keys: row.keys,
+            deleted_keys: row.deleted_keys,
+            bytes: row.bytes,
+            value: summary.as_ref().and_then(value_text),
+            summary,
+        }
+    });
+    Ok(BackupListing {
+        entries: entries.collect(),
+        next_cursor: next.as_deref().map(base64::encode_url),
+        before_deletion,
+    })
+}
+
+/// Returns the value in a row as unambiguous text, unless it is masked.
+fn value_text(row: &KeySummary) -> Option<String> {
+    let start = row.preview.bytes();
+    let ellipsis = if row.value_bytes > start.len() as u64 {
+        "…"
+    } else {
+        ""
+    };
+    let text = || display::escaped(&start) + ellipsis;
+    (!row.is_masked).then(|| row.decoded.clone().unwrap_or_else(text))
 }
 
 /// Returns the view of a key, or `None` if it does not exist at that revision. Set `is_revealed` only after
@@ -136,6 +205,8 @@ pub fn history(key: &[u8], revisions: &KeyRevisions, mask: &KeyMask) -> KeyHisto
         compact_revision: revisions.compact_revision,
         current_revision: revisions.current_revision,
         is_truncated: revisions.is_truncated,
+        next: revisions.next,
+        past: revisions.past.clone(),
     }
 }
 
@@ -150,19 +221,21 @@ pub async fn add_stamps(store: &KeyStore, keys: &mut [KeySummary]) -> Result<(),
     Ok(())
 }
 
-/// Returns the entry of the changes under `prefix` that ends at `revision`, with the differences of its first keys.
+/// Returns the entry of the changes under `prefix` that has these ascending revisions, with the differences of its first keys.
 pub async fn change(
     store: &KeyStore,
     auth_info: AuthInfo,
     prefix: Vec<u8>,
-    revision: i64,
+    only: Vec<RevisionRange>,
 ) -> Result<ChangeDetail, AdminError> {
+    let ends = only.first().zip(only.last());
+    let (first, last) = ends
+        .map(|(first, last)| (first.first, last.last))
+        .ok_or_else(|| AdminError::invalid("no revision is selected"))?;
+    let store = &store.during(&prefix, first, last).await?;
+
     let mask = key_mask(&store.member);
-    let revisions = EntryRevisions {
-        first: None,
-        last: revision,
-        only: Vec::new(),
-    };
+    let revisions = EntryRevisions { first, last, only };
     let found = store.entry(auth_info.clone(), prefix, mask.clone(), revisions);
     let EntryKeys { mut detail, keys } = found.await?;
 

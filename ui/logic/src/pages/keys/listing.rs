@@ -1,7 +1,7 @@
 //! Parent folder and position of one page of the key listing.
 
 use kvorum_admin_api::backups::BackupListing;
-use kvorum_admin_api::{ByteString, CommonPrefix, KeyListing, KeySummary, format};
+use kvorum_admin_api::{ByteString, CommonPrefix, KeyListing, format};
 
 use crate::keys_url::KeysUrl;
 
@@ -51,13 +51,7 @@ pub fn from_backup(prefix: &[u8], revision: i64, page: BackupListing) -> KeyList
                 count: entry.keys,
             });
         } else {
-            listing.keys.push(KeySummary {
-                key: entry.key,
-                is_masked: entry.value.is_none(),
-                decoded: entry.value,
-                value_bytes: entry.bytes,
-                ..KeySummary::default()
-            });
+            listing.keys.extend(entry.summary);
         }
     }
     listing

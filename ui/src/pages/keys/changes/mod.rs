@@ -239,6 +239,7 @@ fn use_selection(
             prefix64: Some(base64::encode_url(&prefix)),
             only_readable: true,
             revision,
+            revisions: None,
         };
         api::call(endpoints::GetChange, &query).await.map(Some)
     });

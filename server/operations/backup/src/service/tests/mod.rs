@@ -1,6 +1,7 @@
 //! Backs up a running member under random writes, and restores it from intact and from manipulated files.
 
 mod corruption;
+mod excerpts;
 mod leases;
 mod reports;
 mod routine_work;
@@ -11,7 +12,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::{Member, MemberOptions};
 use kvorum_peer::{PeerOptions, Peers};
@@ -30,10 +30,11 @@ use kvorum_types::Timestamp;
 use prost::Message as _;
 
 use super::*;
+use crate::finder::FileFinder;
 use crate::format::{BackupFile, Digest, Entry, EntryKind, encode_rows};
 use crate::{
-    BackupTarget, BackupView, PreparedRestore, RestoreError, RestoreOptions, RestorePoint,
-    TimelineId, ViewPlan, ViewSource,
+    BackupTarget, BaseState, Excerpt, KeySelection, PreparedRestore, RestoreError, RestoreOptions,
+    RestorePoint, Selection, Site, TimelineId, Window,
 };
 
 const PEER_URL: &str = "http://localhost:2380";
@@ -300,7 +301,7 @@ fn restores_and_shows_any_revision() {
                 .expect("is intact"),
             revision
         );
-        assert_view_matches(&fixture, revision);
+        assert_excerpt_matches(&fixture, revision);
     }
 
     fixture.key = RecoveryKey::generate();
@@ -520,51 +521,39 @@ fn failed_pruning_leaves_no_gap() {
     });
 }
 
-/// Files in memory, each followed by `None`.
-struct Parts(std::vec::IntoIter<Option<Bytes>>);
+/// Lists a folder, and reads all keys at a revision.
+async fn read_state(
+    folder: BackupTarget,
+    key: &BackupKey,
+    revision: i64,
+    base: BaseState,
+) -> Excerpt {
+    let site = Site::open(folder, key, key.readers()).await;
+    let site = site.expect("lists the folder");
+    let finder = FileFinder::default();
+    finder.set_site(&site);
 
-impl ViewSource for Parts {
-    fn next_part(&mut self) -> std::io::Result<Option<Bytes>> {
-        Ok(self.0.next().expect("no more files than planned are read"))
-    }
-
-    fn is_canceled(&self) -> bool {
-        false
-    }
+    let selection = Selection {
+        keys: KeySelection::new(b"", true),
+        window: Window::After(revision),
+        base,
+    };
+    excerpts::read_excerpt(&finder, &site, key, &selection, revision)
+        .await
+        .0
 }
 
-fn build_view(dir: &TempDir, site: &crate::Site, plan: &ViewPlan) -> BackupView {
-    let parts = plan.files().flat_map(|file| {
-        let mut content = Bytes::from(fs::read(site.folder.location(file)).expect("exists"));
-        [Some(content.split_to(20)), Some(content), None]
-    });
-    let mut source = Parts(parts.collect::<Vec<_>>().into_iter());
-
-    BackupView::build(dir.path(), plan, &site.readers, &mut source).expect("is readable")
-}
-
-fn assert_view_matches(fixture: &Fixture, revision: i64) {
+fn assert_excerpt_matches(fixture: &Fixture, revision: i64) {
     let (key, expected) = (fixture.key.backup_key(), &fixture.contents[&revision]);
     let folder = BackupTarget::open(&target_in(&fixture.dir))
         .expect("exists")
         .folder(SITE);
-    let site = fixture
-        .runtime
-        .block_on(crate::Site::open(folder, &key, key.readers()))
-        .expect("lists the folder");
+    let reading = read_state(folder, &key, revision, BaseState::All);
+    let excerpt = fixture.runtime.block_on(reading);
 
-    let plan = site.catalog.plan(None, RestorePoint::Revision(revision));
-    let plan = ViewPlan::new(&site.catalog, plan.expect("is archived"));
-    let view = build_view(&fixture.dir, &site, &plan);
-    assert_eq!(view.revision(), revision);
-
-    let listed = view.keys(b"", b"", usize::MAX).expect("reads");
-    assert_eq!(listed.len(), expected.len());
-    for ((key, version), kv) in listed.into_iter().zip(expected) {
-        let value = view.value(version, usize::MAX).expect("reads");
-        assert_eq!(
-            (&key[..], &value[..], version.is_leased),
-            (&kv.key[..], &kv.value[..], kv.lease != 0)
-        );
+    assert_eq!(excerpt.index().key_count(), expected.len() as u64);
+    for kv in expected {
+        let record = excerpts::version_in(&excerpt, &kv.key, revision).expect("exists");
+        assert_eq!(KeyValue::decode(record.kv).as_ref(), Ok(kv));
     }
 }

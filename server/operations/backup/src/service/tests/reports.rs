@@ -213,7 +213,7 @@ async fn takeover_and_pause_list_only_the_recent_files() {
     assert_eq!(site.rejected, [""; 0]);
     assert_eq!(inventory().expect("is listed").snapshots, before.snapshots);
 
-    let full = host.service.open_site(&host.handle, site.folder.clone());
+    let full = crate::Site::open(site.folder.clone(), &task.key, site.readers.clone());
     assert_eq!(
         full.await.expect("is readable").rejected,
         ["0000000000000-00000000-forged"]
@@ -240,7 +240,7 @@ async fn new_timeline_gets_a_snapshot_of_its_own() {
     assert_eq!(host.report().verified_unix_ms, None);
     host.tick_until(&mut task, |report| report.verified_unix_ms.is_some())
         .await;
-    let site = host.service.open_site(&host.handle, folder).await;
+    let site = crate::Site::open(folder, &task.key, task.key.readers()).await;
     assert!(
         site.expect("is readable")
             .catalog

@@ -246,7 +246,8 @@ fn routine_work_does_not_grow_with_the_retention() {
         let run = tokio::task::unconstrained(measure(days));
         run.now_or_never().expect("a target in memory never waits")
     });
-    assert_eq!(short.deletions, short.writes);
+    // The index of the expired snapshot is deleted too, without a request to learn whether it has one.
+    assert_eq!(short.deletions, short.writes + 1);
 
     // Each retained snapshot adds its name to a listing, and three summary entries. Its change logs add nothing.
     let snapshots = (LONG_DAYS - SHORT_DAYS) as usize;

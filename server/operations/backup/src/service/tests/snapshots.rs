@@ -86,24 +86,16 @@ async fn snapshot_has_no_old_values_but_names_the_deleted_keys() {
     }
     let bytes = back_up(&dir, &handle, &archive, &mut writer).await;
     assert!((10_000..15_000).contains(&bytes), "one value: {bytes}");
+    let revision = handle.status().revision;
     member.stop();
 
-    // A busy site has too many change logs to search them all.
-    let site = crate::Site::open(folder, &key, key.readers()).await;
-    let site = site.expect("lists the folder");
-    let files = site.catalog.plan(None, RestorePoint::Latest);
-    let mut plan = ViewPlan::new(&site.catalog, files.expect("is archived"));
-    plan.earlier.clear();
-
-    let view = build_view(&dir, &site, &plan);
-    let (entries, _) = view.list(b"", b"", usize::MAX).expect("reads");
-    let listed: Vec<_> = entries
-        .iter()
-        .map(|entry| (&entry.key[..], entry.keys, entry.deleted_keys))
-        .collect();
-    assert_eq!(listed, [(&b"deleted"[..], 0, 1), (&b"kept"[..], 1, 0)]);
+    // A busy site has too many change logs to search them all, so the snapshot alone must name the deleted key.
+    let excerpt = read_state(folder, &key, revision, BaseState::All).await;
+    let last_change = |key: &[u8]| excerpt.index().last_change(key, revision);
+    assert_eq!(last_change(b"deleted"), Some(deletion));
     assert_eq!(
-        view.before_deletion(b"").expect("reads"),
-        Some(deletion - 1)
+        (last_change(b"never-saved"), last_change(b"lock")),
+        (None, None)
     );
+    assert_eq!(excerpt.index().key_count(), 1);
 }

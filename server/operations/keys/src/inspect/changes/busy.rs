@@ -7,6 +7,8 @@ use std::collections::VecDeque;
 use kvorum_admin_api::ByteString;
 use kvorum_admin_api::changes::ConstantKey;
 use kvorum_core::Error;
+use kvorum_core::mvcc::MvccStore;
+use kvorum_types::Timestamp;
 
 use super::examine::{Examined, Examiner, Kind, PAGE_BUDGET, ROUTINE_PAUSE_MS};
 use super::walk::Change;
@@ -51,11 +53,18 @@ impl BusyKey {
             }
         }
 
-        let latest = store
-            .look_up(|index| index.last_change(key, i64::MAX))
-            .unwrap_or(*revision);
+        // An excerpt of the backups ends before the key's latest change.
+        let live = examiner.inspector.handle.store();
+        let last_change = |index: &MvccStore| index.last_change(key, i64::MAX);
+        let known = store.look_up(last_change).unwrap_or(*revision);
+        let (latest, latest_ms) = match live.look_up(last_change) {
+            Some(latest) if latest > known => {
+                (latest, live.time_of(latest)?.map(Timestamp::unsigned_ms))
+            }
+            _ => (known, examiner.origin(known)?.unix_ms),
+        };
         let now_ms = examiner.inspector.handle.time().now.unsigned_ms();
-        let silence_ms = now_ms.saturating_sub(examiner.origin(latest)?.unix_ms.unwrap_or(0));
+        let silence_ms = now_ms.saturating_sub(latest_ms.unwrap_or(0));
         let is_ongoing = silence_ms <= SILENCE_MIN_MS.max(MISSED_INTERVALS * interval_ms);
 
         let row = ConstantKey {

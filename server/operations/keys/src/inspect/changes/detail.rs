@@ -8,7 +8,6 @@ use kvorum_core::mvcc::encoding::key_of;
 use kvorum_core::mvcc::interval_set::IntervalSet;
 use kvorum_core::{Error, Revision};
 
-use super::busy::BusyKey;
 use super::entry::{Entry, KeySpan};
 use super::examine::{ENTRY_BUDGET, Examined, Examiner, Kind};
 use super::walk::{Step, Walk};
@@ -30,8 +29,7 @@ pub struct EntryKeys {
 /// Selects an entry.
 #[derive(Debug)]
 pub struct EntryRevisions {
-    /// Without it, the entry begins where it does in the list.
-    pub(crate) first: Option<i64>,
+    pub(crate) first: i64,
     pub(crate) last: i64,
     /// Unless empty, the entry has only these revisions, although its author may have written others in between.
     pub(crate) only: Vec<RevisionRange>,
@@ -52,17 +50,15 @@ impl Inspector {
     ) -> Result<Option<EntryKeys>, Error> {
         let EntryRevisions { first, last, .. } = *selected;
         let (current, oldest) = self.history_bounds();
-        if first.unwrap_or(last) <= oldest {
+        if first <= oldest {
             return Err(Error::Compacted);
         }
 
         let mut examiner = Examiner::new(self, mask);
         let mut entry = Entry::new(examiner.origin(last)?);
-        let floor = first.map_or(oldest, |first| first - 1);
-        let walk = Walk::new(self, prefix, last.min(current), floor)?;
-        let (mut changes, is_complete) = collect(&mut entry, walk, selected, &mut examiner)?;
+        let walk = Walk::new(self, prefix, last.min(current), first - 1)?;
+        let (changes, is_complete) = collect(&entry, walk, selected, &mut examiner)?;
 
-        changes.retain(|change| entry.spans(&change.origin));
         let is_one_object = is_complete
             && (changes.iter())
                 .all(|change| change.object.is_some() && change.key == changes[0].key);
@@ -75,9 +71,7 @@ impl Inspector {
                 entry.add_object(&write, change.origin.revision);
             }
         }
-        if !revisions.contains(&last)
-            || is_complete && first.is_some_and(|first| !revisions.contains(&first))
-        {
+        if !revisions.contains(&last) || is_complete && !revisions.contains(&first) {
             return Ok(None);
         }
 
@@ -104,42 +98,30 @@ impl Inspector {
     }
 }
 
-/// Extends an entry toward the past: to the end of the walk if its first revision is given, or else to its author's first pause. Returns that
-/// author's changes, which may go back further, and `false` if the budget did not suffice.
+/// Returns the selected changes of an entry's author, and `false` if the budget did not suffice.
 fn collect(
-    entry: &mut Entry,
+    entry: &Entry,
     mut walk: Walk<'_>,
     selected: &EntryRevisions,
     examiner: &mut Examiner<'_>,
 ) -> Result<(Vec<Examined>, bool), Error> {
-    let is_bounded = selected.first.is_some();
     let mut changes = Vec::new();
 
     while let Some(revision) = walk.position() {
         let origin = examiner.origin(revision)?;
-        if !is_bounded && !entry.reaches(&origin) {
-            break;
-        }
         if !examiner.may_step(ENTRY_BUDGET) {
             return Ok((changes, false));
         }
 
         let is_selected =
             origin.author == entry.last.author && RevisionRange::select(&selected.only, revision);
-        let found = match walk.step()? {
-            Step::Found(found) if is_selected => found,
+        let change = match walk.step()? {
+            Step::Found(found) if is_selected => examiner.examine(found)?,
             _ => continue,
         };
-        let change = examiner.examine(found.clone())?;
-        if change.kind == Kind::Rewrite {
-            continue;
+        if change.kind != Kind::Rewrite {
+            changes.push(change);
         }
-
-        // A heartbeat never pauses, so it would extend the entry to the start of the history.
-        if is_bounded || !BusyKey::at(&found, examiner)?.is_some_and(|busy| busy.folds(&change)) {
-            entry.add(found.key, change.span, origin.unix_ms);
-        }
-        changes.push(change);
     }
     Ok((changes, true))
 }

@@ -16,6 +16,7 @@ use std::time::Instant;
 
 use kvorum_admin_api::KeyMask;
 use kvorum_admin_api::changes::{ChangeCheck, ChangeList};
+use kvorum_admin_api::past::PastSearch;
 use kvorum_core::Error;
 
 use super::Inspector;
@@ -153,15 +154,16 @@ impl Page {
 }
 
 impl Inspector {
-    /// Returns one page of changes. A put that changes nothing is omitted, unless `mask` covers its key.
+    /// Returns one page of changes. A put that changes nothing is omitted, unless `mask` covers its key. Also returns
+    /// the revision after which the history begins.
     ///
     /// # Errors
     /// Returns an error if the state store has failed, or the memory pool has no room for the page's changes.
-    pub fn list_changes(
+    pub(crate) fn list_changes(
         &self,
         request: &ChangesRequest,
         mask: &KeyMask,
-    ) -> Result<ChangeList, Error> {
+    ) -> Result<(ChangeList, i64), Error> {
         let mut examiner = Examiner::new(self, mask);
         let (current, oldest) = self.history_bounds();
         let walk = Walk::new(
@@ -191,6 +193,14 @@ impl Inspector {
             .map(|entry| entry.summary(is_cut(entry)))
             .collect();
 
+        // Revision 1 is the empty store, which has no time.
+        let history_start_unix_ms = examiner.origin(oldest.max(2))?.unix_ms;
+        let unread = page.unread.as_ref();
+        let past = PastSearch {
+            searched_unix_ms: unread.map_or(history_start_unix_ms, |unread| unread.unix_ms),
+            ..PastSearch::default()
+        };
+
         // The next page must not repeat a transaction that was too large to be read completely.
         let first = entries.iter().map(|entry| entry.first_revision).min();
         let next = page.unread.map(|unread| {
@@ -208,15 +218,16 @@ impl Inspector {
         let key_bytes = constant_keys.iter().map(|row| row.key.base64.len());
         constant_keys.truncate(named_count(key_bytes.take(BUSY_KEYS_MAX)));
 
-        Ok(ChangeList {
+        let list = ChangeList {
             revision: current,
             entries,
             constant_keys,
             constant_count,
             next,
-            // Revision 1 is the empty store, which has no time.
-            history_start_unix_ms: examiner.origin(oldest.max(2))?.unix_ms,
-        })
+            history_start_unix_ms,
+            past,
+        };
+        Ok((list, oldest))
     }
 
     /// Returns whether a key under `prefix` has changed after a revision. With `is_shallow`, new values of existing keys

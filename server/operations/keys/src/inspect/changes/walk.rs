@@ -12,12 +12,13 @@ use kvorum_core::mvcc::encoding::key_of;
 use kvorum_core::mvcc::interval_set::IntervalSet;
 use kvorum_core::mvcc::{ChangeVersions, RangeScan};
 use kvorum_core::{Error, Revision};
-use kvorum_member::{StoreReader, request_memory};
+use kvorum_member::request_memory;
 use kvorum_proto::etcdserverpb::RangeRequest;
 use kvorum_proto::prefix_range_end;
 
 use crate::inspect::Inspector;
 use crate::inspect::record_cursor::RecordCursor;
+use crate::inspect::records::Records;
 
 /// Number of revisions up to which reading their records is cheaper than visiting a folder.
 const FEW_REVISIONS: i64 = 256;
@@ -35,7 +36,7 @@ pub(super) struct Change {
 }
 
 impl Change {
-    pub(super) fn new(store: StoreReader<'_>, revision: i64, key: Vec<u8>) -> Self {
+    pub(super) fn new(store: Records<'_>, revision: i64, key: Vec<u8>) -> Self {
         Self {
             versions: store.look_up(|index| index.change_versions(&key, revision)),
             revision,
@@ -64,7 +65,7 @@ enum Order {
 }
 
 pub(super) struct Walk<'a> {
-    store: StoreReader<'a>,
+    store: Records<'a>,
     prefix: &'a [u8],
     scope: &'a IntervalSet,
     /// The walk ends before this revision.

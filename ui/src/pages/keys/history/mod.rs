@@ -1,4 +1,8 @@
 //! Key history: when and by whom the key was changed, newest first. One change is expanded into its diff.
+//!
+//! The changes in the store appear first. If they do not fill the list, it continues in the backups by itself.
+
+mod search;
 
 use kvorum_admin_api::{ChangeKind, KeyHistory, KeySummary, KeyVersion, format};
 use kvorum_ui_logic::keys_url::KeysUrl;
@@ -8,10 +12,11 @@ use leptos::prelude::*;
 use super::KeysContext;
 use super::follow::reload_counter;
 use super::version_diff::DiffBody;
-use crate::api;
 use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{ErrorView, Skeleton, Timestamp, author_badge};
+use crate::{api, time_zone};
+use search::BackupSearch;
 
 /// Number of changes that are listed at first, and the most that the server sends.
 const LIMITS: [i64; 2] = [50, 500];
@@ -40,35 +45,19 @@ pub(super) fn HistorySection(params: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoV
     let state = use_async_value(request, changed, move |(key, before, limit)| async move {
         api::history(&key, before, limit).await
     });
-    let history = Memo::new(move |_| state.with(|state| state.value.clone().unwrap_or_default()));
-
-    // The newest change starts expanded, and stays so when another one arrives, so that it can be read.
-    let expanded = RwSignal::new(None);
-    let key = Memo::new(move |_| history.with(|history| history.key.bytes()));
-    Effect::new(move || {
-        key.with(|_| ());
-        expanded
-            .set(history.with_untracked(|history| {
-                history.versions.first().map(|version| version.revision)
-            }));
+    let first = Memo::new(move |_| state.with(|state| state.value.clone()));
+    let search = BackupSearch::follow(first, limit);
+    let history = Memo::new(move |_| {
+        let mut history = first.get().unwrap_or_default();
+        if let Some(older) = search.found.get().filter(|older| older.key == history.key) {
+            history.append(older);
+        }
+        history
     });
 
-    let versions = move || {
-        let history = history.get();
-        let older = history
-            .versions
-            .iter()
-            .skip(1)
-            .cloned()
-            .map(Some)
-            .chain([None]);
-        history
-            .versions
-            .iter()
-            .cloned()
-            .zip(older)
-            .collect::<Vec<_>>()
-    };
+    let key = Memo::new(move |_| history.with(|history| history.key.bytes()));
+    let expanded = expand_newest(history, key);
+    let versions = move || history.with(with_previous);
     let show_older = move |_| {
         if limit.get_untracked() < LIMITS[1] {
             return limit.set(LIMITS[1]);
@@ -84,20 +73,29 @@ pub(super) fn HistorySection(params: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoV
     };
     let is_older_page = Memo::new(move |_| request.with(|(_, before, _)| before.is_some()));
     let footer = move || {
-        state.with(|state| match (&state.value, &state.failure) {
-            (Some(history), _) if history.versions.is_empty() => {
-                view! { <p class="muted">"No history is retained for this key."</p> }.into_any()
+        let (has_value, failure) =
+            state.with(|state| (state.value.is_some(), state.failure.clone()));
+        match failure {
+            _ if has_value => history.with(|history| {
+                let is_full = history.is_truncated || search.is_full(history, limit.get());
+                if is_full {
+                    view! { <button on:click=show_older>"Show older changes"</button> }.into_any()
+                } else {
+                    search.view(history)
+                }
+            }),
+            Some(failure) => {
+                view! { <ErrorView failure refresh=changed latest=String::new()/> }.into_any()
             }
-            (Some(history), _) if !history.is_truncated => compaction_note(history).into_any(),
-            (Some(_), _) => {
-                view! { <button on:click=show_older>"Show older changes"</button> }.into_any()
-            }
-            (None, Some(failure)) => {
-                view! { <ErrorView failure=failure.clone() refresh=changed latest=String::new()/> }
-                    .into_any()
-            }
-            (None, None) => view! { <Skeleton lines=3/> }.into_any(),
-        })
+            None => view! { <Skeleton lines=3/> }.into_any(),
+        }
+    };
+    let gaps = move || {
+        let gaps = history.with(|history| history.past.gaps.clone());
+        let notes = gaps.into_iter().map(|gap| {
+            view! { <p class="muted small">{gap.describe(time_zone::moment)}</p> }
+        });
+        notes.collect_view()
     };
 
     view! {
@@ -106,13 +104,35 @@ pub(super) fn HistorySection(params: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoV
                 <footer><button on:click=move |_| page.set(None)>"Show latest changes"</button></footer>
             </Show>
             <ol>
-                <For each=versions key=move |(version, _)| (key.get_untracked(), version.revision) let:pair>
+                <For each=versions key=move |(version, older)| (key.get_untracked(), version.revision, older.is_some()) let:pair>
                     <Change version=pair.0 previous=pair.1 history is_older_page expanded/>
                 </For>
             </ol>
-            <footer>{footer}</footer>
+            <footer>{gaps}{footer}</footer>
         </section>
     }
+}
+
+/// Returns the revision of the expanded change. The newest one starts so, and stays so when another one arrives, so that it can
+/// be read.
+fn expand_newest(history: Memo<KeyHistory>, key: Memo<Vec<u8>>) -> RwSignal<Option<i64>> {
+    let expanded = RwSignal::new(None);
+    let is_empty = Memo::new(move |_| history.with(|history| history.versions.is_empty()));
+    let newest = |history: &KeyHistory| history.versions.first().map(|version| version.revision);
+
+    Effect::new(move || {
+        key.with(|_| ());
+        is_empty.with(|_| ());
+        expanded.set(history.with_untracked(newest));
+    });
+    expanded
+}
+
+/// Returns each change with the one before it.
+fn with_previous(history: &KeyHistory) -> Vec<(KeyVersion, Option<KeyVersion>)> {
+    let older = history.versions.iter().skip(1).cloned().map(Some);
+    let versions = history.versions.iter().cloned();
+    versions.zip(older.chain([None])).collect()
 }
 
 #[component]
@@ -139,6 +159,7 @@ fn Change(
         ),
         None => ("delete", "deleted".to_owned()),
     };
+    let earlier = previous.as_ref().map(|previous| previous.revision);
     let (is_put, replaced) = (
         kind == "put",
         previous
@@ -154,16 +175,18 @@ fn Change(
                 <span class="preview">{text}</span>
                 <span class="muted">"rev "{format::signed(revision)}</span>
             </button>
-            <Show when=move || is_expanded.get()><Details revision is_put replaced history is_older_page/></Show>
+            <Show when=move || is_expanded.get()><Details revision is_put previous=earlier replaced history is_older_page/></Show>
         </li>
     }
 }
 
-/// The diff of a change, and what can be done with it. `replaced` is the revision of the value before it.
+/// The diff of a change, and what can be done with it. `previous` is the revision of the change before it, and `replaced`
+/// is the same if that was a put.
 #[component]
 fn Details(
     revision: i64,
     is_put: bool,
+    previous: Option<i64>,
     replaced: Option<i64>,
     history: Memo<KeyHistory>,
     is_older_page: Memo<bool>,
@@ -181,16 +204,27 @@ fn Details(
         })
     });
 
-    let params = Memo::new(move |_| ((key.clone(), Some(revision)), context.is_revealed()));
-    let diff = if revision > compacted {
-        view! { <DiffBody params revision=revision - 1 reload=context.refresh/> }.into_any()
-    } else {
-        view! { <p class="empty-text">"The version before this one has been compacted."</p> }
-            .into_any()
+    // The version that was current at the compaction is still in the store, at that revision. Older ones are in the backups.
+    let readable = move |revision: i64| {
+        let newer = history.with_untracked(|history| {
+            let mut revisions = history.versions.iter().map(|version| version.revision);
+            revisions.rfind(|newer| *newer > revision)
+        });
+        let is_in_store = newer.map_or(!is_older_page.get_untracked(), |newer| newer > compacted);
+        Some(revision.max(if is_in_store { compacted } else { 0 }))
     };
 
-    // The oldest retained version is readable only at or after the compact revision.
-    let readable = move |revision: i64| Some(revision.max(compacted));
+    let shown = readable(revision);
+    let params = Memo::new(move |_| ((key.clone(), shown), context.is_revealed()));
+    let earlier = (revision > compacted).then_some(revision - 1).or(previous);
+    let diff = match earlier {
+        Some(revision) => view! { <DiffBody params revision reload=context.refresh/> }.into_any(),
+        None => {
+            view! { <p class="empty-text">"The version before this one has been compacted."</p> }
+                .into_any()
+        }
+    };
+
     let link = move |label: &'static str, at: Option<i64>, compared: Option<i64>, edit: bool| {
         let href = move || {
             context.url.with(|url| {
@@ -233,17 +267,4 @@ fn put(version: &KeyVersion) -> Option<&KeySummary> {
         ChangeKind::Put { summary } => Some(summary),
         ChangeKind::Delete => None,
     }
-}
-
-/// Returns a note if compaction may have removed older versions.
-fn compaction_note(history: &KeyHistory) -> Option<impl IntoView + use<>> {
-    let first = history.versions.last()?;
-    let is_complete = matches!(
-        &first.change,
-        ChangeKind::Put { summary } if summary.version == 1 && summary.create_revision > history.compact_revision
-    );
-    (history.compact_revision > 0 && !is_complete).then(|| {
-        let revision = format::signed(history.compact_revision);
-        view! { <p class="muted small">"History before revision "{revision}" has been compacted."</p> }
-    })
 }
