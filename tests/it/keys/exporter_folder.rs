@@ -60,12 +60,20 @@ fn prepared_folder_stays_the_same_directory_and_gets_runnable_scripts() {
     let prepared = identity();
 
     // An empty prefix does not keep it from starting.
-    let _exporter = follow_until_ready(&member, &["--mode=640"]);
+    let _exporter = follow_until_ready(&member, &["--mode=640", "--check=test -e imported"]);
+    assert_eq!(metadata(&dir, ".out.kvorum").mode() & 0o777, 0o700);
+    write(&dir, "imported", "");
     member.run_ok(&["put", "/f/hooks/run", "#!/bin/sh"]);
     member.run_ok(&["put", "/f/hooks/text", "1"]);
     wait_for("hooks/run=#!/bin/sh hooks/text=1", || exported(&dir));
     let modes = ["out/hooks/run", "out/hooks/text"].map(|name| metadata(&dir, name).mode() & 0o777);
     assert_eq!(modes, [0o750, 0o640]);
+
+    fs::set_permissions(out.join("hooks/run"), Permissions::from_mode(0o666)).expect("sets");
+    member.run_ok(&["put", "/f/hooks/text", "2"]);
+    wait_for("750", || {
+        format!("{:o}", metadata(&dir, "out/hooks/run").mode() & 0o777)
+    });
 
     member.run_ok(&["del", "--prefix", "/f/"]);
     until(|| {
@@ -201,6 +209,21 @@ fn folder_of_0_6_0_is_taken_over_without_a_reload() {
     member.run_ok(&["put", "/f/a", "2"]);
     wait_for("2", || read(&dir, "reloads"));
     assert!(!dir.path().join(".out.kvorum/7").exists());
+}
+
+#[test]
+fn update_whose_work_directory_is_lost_is_a_failure_until_the_next_one() {
+    let dir = TestDir::new("exporter-lost-work");
+    let member = Member::plain(&dir).started();
+    member.run_ok(&["put", "/f/a", "2"]);
+    for name in ["out/a", "out/.kvorum-export", "out/.kvorum-new.1"] {
+        write(&dir, name, "1");
+    }
+
+    let exporter = follow_until_ready(&member, &["--exec=cat out/a >>reloads"]);
+    wait_log(&exporter, "failed to complete an interrupted update");
+    wait_for("2", || read(&dir, "reloads"));
+    assert_eq!(exported(&dir), "a=2");
 }
 
 #[test]

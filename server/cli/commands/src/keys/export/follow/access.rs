@@ -20,6 +20,12 @@ pub(super) struct Access {
 }
 
 impl Access {
+    /// Access for the exporter's user alone.
+    pub(super) const PRIVATE: Self = Self {
+        mode: 0o600,
+        owner: None,
+    };
+
     /// Parses permissions with which the exporter can read the files, and no other user can change them.
     pub(super) fn parse_mode(text: &str) -> Result<u32, &'static str> {
         u32::from_str_radix(text, 8)

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File, Metadata, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::OsStrExt as _;
@@ -25,12 +25,13 @@ const SYNC_THREADS: usize = 16;
 const SINGLE_SYNCS_MAX: usize = 512;
 const NO_LINK: OFlags = OFlags::NOFOLLOW.union(OFlags::CLOEXEC);
 
-/// Identity of a file's content. It survives a rename, and a change of the owner or the permissions.
+/// Identity of a file's content and permissions. It survives a rename, and a change of the owner.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Stamp {
     inode: u64,
     bytes: u64,
     modified: (i64, i64),
+    mode: u32,
 }
 
 impl From<&Metadata> for Stamp {
@@ -39,6 +40,7 @@ impl From<&Metadata> for Stamp {
             inode: metadata.ino(),
             bytes: metadata.len(),
             modified: (metadata.mtime(), metadata.mtime_nsec()),
+            mode: metadata.mode(),
         }
     }
 }
@@ -73,6 +75,14 @@ impl Dir {
             Ok(()) | Err(Errno::EXIST) => self.open_dir(name),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Locks it against other exporters until it is dropped.
+    pub(super) fn lock(&self) -> io::Result<()> {
+        self.0.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => io::Error::other("another exporter is running"),
+            TryLockError::Error(error) => error,
+        })
     }
 
     /// Opens an entry for reading. It does not block on a pipe.

@@ -209,7 +209,9 @@ impl<'a> Exporter<'a> {
 
     /// Fails if the cluster keeps denying access, which only an administrator can change.
     fn tolerate(&mut self, failure: Failure) -> Result<()> {
-        if !failure.is_transient {
+        if failure.is_transient {
+            self.denied_since = None;
+        } else {
             let since = self.denied_since.get_or_insert_with(Instant::now);
             if !self.has_started || since.elapsed() >= DENIAL_TIMEOUT {
                 return Err(failure.into());
@@ -229,7 +231,7 @@ impl<'a> Exporter<'a> {
         if let Err(error) = self.audit.report(revision).await {
             let problem = format!("failed to audit the export: {error:#}; retrying");
             self.update_at = Some(self.write.fail(problem));
-            self.changed_since = Some(Instant::now());
+            self.settle(Some(ExportFailure::Write));
             return Ok(());
         }
 
@@ -251,9 +253,18 @@ impl<'a> Exporter<'a> {
             }
         };
 
+        // The keys may be imported later. Until then, there is nothing to check or to load.
+        let has_content = !version.files.is_empty() || folder.is_written()?;
+        if !has_content {
+            eprintln!(
+                "warning: {} has no keys yet",
+                escaped(&self.job.selection.prefix)
+            );
+        }
+
         // Deleting the staged copy takes time, so it stays until the update is done.
         let mut staged = None;
-        if let Some(command) = &hooks.check {
+        if let Some(command) = hooks.check.as_ref().filter(|_| has_content) {
             let path = folder
                 .work
                 .path_of(staged.insert(folder.stage(current, &version)?));
@@ -266,7 +277,7 @@ impl<'a> Exporter<'a> {
             }
         }
 
-        let written = folder.update(current, &version, hooks.exec.is_some())?;
+        let written = folder.update(current, &version, has_content && hooks.exec.is_some())?;
         eprintln!("switched to revision {revision}");
         notify_systemd(NotifyState::Ready);
 

@@ -70,6 +70,8 @@ pub(super) struct Folder {
     name: Vec<u8>,
     parent: Dir,
     access: Access,
+    /// Two containers can share the folder without sharing the work directory.
+    _lock: Option<Dir>,
     pub(super) work: WorkDir,
 }
 
@@ -87,14 +89,24 @@ impl Folder {
             OFlags::RDONLY | OFlags::DIRECTORY,
         )?);
         // Before anything is created beside a foreign directory.
-        open_folder(&parent, name.as_bytes())?;
+        let found = open_folder(&parent, name.as_bytes())?;
+        found.as_ref().map(Dir::lock).transpose()?;
 
         let work_name = OsString::from_iter([OsStr::new("."), name, OsStr::new(".kvorum")]);
+        let is_work_new = parent.metadata(work_name.as_bytes())?.is_none();
         let work_path = parent_path.join(work_name);
-        let work = WorkDir::open(&parent, &work_path, access)
+        let work = WorkDir::open(&parent, &work_path)
             .with_context(|| format!("failed to use {}", work_path.display()))?;
 
+        // A container was replaced during an update, and its list is lost. An empty one cannot be completed.
+        if let Some(dir) = found.as_ref().filter(|_| is_work_new)
+            && dir.names()?.iter().any(|name| is_incoming(name))
+        {
+            work.begin_update(b"", true)?;
+        }
+
         Ok(Self {
+            _lock: found,
             name: name.as_bytes().to_vec(),
             parent,
             access,
@@ -109,7 +121,10 @@ impl Folder {
         };
 
         if let Some(saved) = self.work.read_update()? {
-            serde_json::from_slice::<Update>(&saved)?.complete(&dir, self.access)?;
+            let update: Update = serde_json::from_slice(&saved)
+                .ok()
+                .context("its list of files is lost")?;
+            update.complete(&dir, self.access)?;
             self.work.end_update()?;
         }
         Ok(discard_incoming(&dir)?)

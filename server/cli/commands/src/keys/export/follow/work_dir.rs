@@ -1,4 +1,4 @@
-//! The directory beside the folder, which only the exporter can write. It is outside, because some programs also load the hidden
+//! The directory beside the folder, which only the exporter can enter. It is outside, because some programs also load the hidden
 //! subdirectories of the folder.
 //!
 //! ```text
@@ -10,14 +10,14 @@
 
 use std::cell::Cell;
 use std::ffi::OsStr;
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use rustix::process::geteuid;
 
 use super::access::Access;
@@ -61,7 +61,7 @@ pub(super) struct WorkDir {
 
 impl WorkDir {
     /// Creates or opens the directory at `path` in `parent`, and deletes the temporary files of an earlier run.
-    pub(super) fn open(parent: &Dir, path: &Path, access: Access) -> Result<Self> {
+    pub(super) fn open(parent: &Dir, path: &Path) -> Result<Self> {
         let name = path.file_name().map_or(&[][..], OsStr::as_bytes);
         let dir = parent.create_dir(name).context(
             "new files are staged there; create it for this user, or choose a subdirectory as --out-dir",
@@ -72,11 +72,8 @@ impl WorkDir {
             metadata.uid() == geteuid().as_raw(),
             "another user owns it; delete it"
         );
-        match dir.0.try_lock() {
-            Err(TryLockError::WouldBlock) => bail!("another exporter is running"),
-            locked => locked?,
-        }
-        access.staged().set_on_dir(&dir.0)?;
+        dir.lock()?;
+        Access::PRIVATE.set_on_dir(&dir.0)?;
 
         // Another user may have written anything there.
         let was_open = metadata.mode() & WRITABLE_BY_OTHERS != 0;
