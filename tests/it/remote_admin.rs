@@ -21,7 +21,7 @@ use crate::support::certificates::issue_without_user;
 /// Commands that work on the files of their own host, or that belong to etcdctl and so use etcd's API.
 const NOT_ADMINISTRATIVE: &str = "serve, etcd, init, join, admin keygen, member rejoin, member verify, demo, doctor, restore, migrate, \
     snapshot, ca create, recover inspect, recover force-single, recover reinstate, recover set-aside, app renew, \
-    admin renew, app set-groups, put, get, del, watch, ctl";
+    admin renew, app set-groups, config check, put, get, del, watch, txn, lease, lock, user, role, auth";
 
 /// A host that has only a certificate and `client.toml`.
 struct Workstation {

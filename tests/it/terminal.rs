@@ -144,6 +144,34 @@ fn commands_adapt_to_a_terminal() {
     assert!(plain.contains("PASS") && !plain.contains('\x1b'), "{plain}");
     assert!(!member.run_cli(&["status"]).stdout.contains(&0x1b));
 
+    // A person is asked even if all output is redirected, and reads which cluster is meant.
+    member.run_ok(&["config", "set", "cluster-name=store-17"]);
+    let redirected = |args: &[&str]| {
+        let inner = member.cli(args);
+        let mut shell = Command::new("sh");
+        shell.args(["-c", r#"exec "$@" >/dev/null 2>&1"#, "sh"]);
+        shell.arg(inner.get_program()).args(inner.get_args());
+        Session::start(&script, &shell, &[])
+    };
+    for line in [
+        "keys delete-prefix /bin",
+        "keys rename /binary /other",
+        "admin reset",
+    ] {
+        let session = redirected(&Vec::from_iter(line.split(' ')));
+        let (has_run, text) = session.respond(("[y/N]", 1), "n\n").finish();
+        assert!(
+            !has_run && text.contains("Cluster store-17 at /"),
+            "{line}: {text}"
+        );
+    }
+    assert!(
+        redirected(&["keys", "rename", "/binary", "/other", "-y"])
+            .finish()
+            .0
+    );
+    assert!(member.run_ok(&["get", "/other"]).contains(value));
+
     let remove = |keys| {
         let session = start(&["member", "remove", other]);
         session.respond(("[y/N]", 1), keys).finish()

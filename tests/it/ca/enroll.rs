@@ -98,6 +98,7 @@ async fn token_writes_all_client_files() {
         ("app.crt", 0o644),
         ("app.key", 0o600),
         ("ca.crt", 0o644),
+        ("client.toml", 0o644),
         ("endpoints", 0o644),
     ];
     assert_eq!(found, expected.map(|(name, mode)| (name.to_owned(), mode)));
@@ -146,7 +147,7 @@ fn interrupted_enrollment_resumes_with_same_key() {
     assert!(key.contains("PRIVATE KEY"));
 
     let left = fs::read_dir(&out).expect("the path exists").count();
-    assert_eq!(left, 4, "no temporary file is left");
+    assert_eq!(left, 5, "no temporary file is left");
 }
 
 #[test]

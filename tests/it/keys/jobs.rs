@@ -26,20 +26,28 @@ fn printed_rollback_acts_on_the_cluster_of_its_import_in_any_shell() {
         "--prune",
         "--yes",
     ];
-    let mut by_variables = Host::LOCAL.kvorum(&import);
-    let url = member.url().replace("://", "://ci:hush@");
-    by_variables.env("KVORUM_ENDPOINTS", url).envs([
+    let credentials = [
         ("KVORUM_CACERT", "ci/ca.crt"),
         ("KVORUM_CERT", "ci/ci.crt"),
         ("KVORUM_KEY", "ci/ci.key"),
-    ]);
+    ];
+    let mut by_variables = Host::LOCAL.kvorum(&import);
+    let url = member.url().replace("://", "://ci:hush@");
+    by_variables.env("KVORUM_ENDPOINTS", url).envs(credentials);
 
     for mut command in [by_variables, member.cli(&import)] {
         let imported = succeeded(&output(command.current_dir(dir.path()))).expect("imports");
         assert!(imported.contains("Cluster: staging\n"), "{imported}");
         assert!(!imported.contains("hush"), "{imported}");
 
-        let undone = run_as_printed(&printed_undo(&imported)).expect("rolls back");
+        // It names the cluster, and takes the credentials from the shell that runs it.
+        let undo = printed_undo(&imported);
+        assert!(!undo.contains("--cert"), "{undo}");
+        let mut other_shell = Host::LOCAL.kvorum(&Vec::from_iter(undo.split_whitespace()));
+        other_shell.envs(credentials);
+        other_shell.env("KVORUM_ENDPOINTS", "https://127.0.0.1:1");
+
+        let undone = succeeded(&output(other_shell.current_dir(dir.path()))).expect("rolls back");
         assert!(undone.contains("Cluster: staging\n"), "{undone}");
         assert_eq!(names(&member), "");
     }
@@ -108,8 +116,9 @@ fn advice_in_results_and_errors_names_the_cluster_and_data_stays() {
             "{printed}"
         );
 
+        // The endpoints are in a variable, which applies to the suggested command too.
         let printed = remotely(&args);
-        let start = format!("`kvorum {advice} --endpoints {} --cacert /", member.url());
+        let start = format!("`kvorum {advice} --cacert /");
         assert!(printed.contains(&start), "{printed}");
     }
 
@@ -118,7 +127,7 @@ fn advice_in_results_and_errors_names_the_cluster_and_data_stays() {
         .split('`')
         .find_map(|part| part.strip_prefix("kvorum "));
     let advice = advice.expect("names a command");
-    let members = run_as_printed(advice).expect("runs");
+    let members = run_as_printed(&format!("{advice} --endpoints {}", member.url())).expect("runs");
     assert!(members.contains(&member.url()), "{members}");
 
     let quoted = "/f/`kvorum status`";

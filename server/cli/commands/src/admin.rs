@@ -7,6 +7,7 @@ use kvorum_types::Timestamp;
 
 use crate::client::{AdminClient, ClientError, EndpointArgs, rename_user_flag};
 use crate::credentials::{Holder, IssueArgs, KeygenArgs, RENEW_HELP, RenewArgs};
+use crate::output::confirm::YesFlag;
 use crate::output::report::JsonFlag;
 
 #[derive(Debug, Subcommand)]
@@ -32,6 +33,8 @@ pub(crate) enum AdminCommand {
     /// Revoke all console sessions and the root password, and print a link to set a new one
     Reset {
         #[command(flatten)]
+        yes: YesFlag,
+        #[command(flatten)]
         json: JsonFlag,
         #[command(flatten)]
         cluster: EndpointArgs,
@@ -40,21 +43,22 @@ pub(crate) enum AdminCommand {
 
 impl AdminCommand {
     pub(crate) fn run(self) -> Result<String> {
-        let (cluster, json, user, end_sessions) = match self {
-            Self::Add(args) => return args.run(&Administrator),
+        let (client, json, user, end_sessions) = match self {
+            Self::Add(args) => return args.report(args.run(&Administrator)?),
             Self::Renew(args) => return args.run(),
             Self::Keygen(args) => return args.run(),
             Self::LoginLink {
                 user,
                 json,
                 cluster,
-            } => (cluster, json, user, false),
-            Self::Reset { json, cluster } => (cluster, json, None, true),
+            } => (cluster.client()?, json, user, false),
+            Self::Reset { yes, json, cluster } => {
+                let client = cluster.client()?;
+                yes.ask("Revoke all console sessions and the root password?")?;
+                (client, json, None, true)
+            }
         };
-        let link = setup_link(
-            &cluster.client()?,
-            &CreateSetupLinkRequest { user, end_sessions },
-        )?;
+        let link = setup_link(&client, &CreateSetupLinkRequest { user, end_sessions })?;
 
         let expiry = Timestamp::from_unix_ms(link.expires_unix_ms);
         json.render(&link, |link| {

@@ -1,18 +1,19 @@
 //! Makes the commands that a message names act on the cluster of the command that prints it.
 //!
-//! **A command in backticks gets those connection flags that its parser accepts, unless the next word places it elsewhere**,
+//! **A command in backticks gets those connection flags of this command line that its parser accepts,
+//! unless the next word places it elsewhere**,
 //! as in "run `kvorum status` on its host". Standard error, the results of commands, and the errors of etcd's commands
 //! pass through here, so advice needs no code of its own. Data does not: JSON, keys, values, events and log lines.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use clap::{ArgMatches, Command, FromArgMatches as _};
+use clap::{Arg, ArgMatches, Command, FromArgMatches as _};
 use kvorum_ctl::EndpointOptions;
 use kvorum_pki::local_socket::ADMIN_SOCKET;
 use kvorum_storage::data_dir::IDENTITY;
 
-use crate::client::{ConnectionFlags, EndpointArgs, advice_flags, is_default_member};
+use crate::client::{ConnectionFlags, EndpointArgs, advice_flags, local_data_dir};
 use crate::{cli, ctl};
 
 /// Data directory in the settings that this process has read.
@@ -46,6 +47,11 @@ pub(crate) fn complete_for_ctl(
     complete_with(text, || advice_flags(options, user).ok())
 }
 
+/// Like [`complete`], for a message from one of several sites.
+pub(crate) fn complete_for_site(name: &str, text: &str) -> String {
+    complete_with(text, || Some(ConnectionFlags::site(name)))
+}
+
 /// Returns the command line `kvorum ARGUMENTS` with this process's connection, to print it on a line of its own.
 pub(crate) fn command(arguments: &str) -> String {
     with_flags(&cli::parser(), arguments, &own_flags().unwrap_or_default())
@@ -69,7 +75,8 @@ fn own_flags() -> Option<ConnectionFlags> {
     let has_member = [IDENTITY, ADMIN_SOCKET]
         .iter()
         .any(|name| data_dir.join(name).exists());
-    (has_member && !is_default_member(&data_dir)).then(|| ConnectionFlags::local(&data_dir))
+    let is_default = local_data_dir(&EndpointOptions::default()).as_ref() == Some(&data_dir);
+    (has_member && !is_default).then(|| ConnectionFlags::local(&data_dir))
 }
 
 /// Returns the data directory of a command that works on a member's files.
@@ -130,20 +137,27 @@ fn with_flags(parser: &Command, arguments: &str, flags: &ConnectionFlags) -> Str
 
     let is_complete = |word: &str| {
         let name = word.split('=').next();
-        matches!(name, Some("--data-dir" | "--endpoints" | "--help"))
+        matches!(
+            name,
+            Some("--data-dir" | "--endpoints" | "--site" | "--help")
+        )
     };
+    let data_dir_flag = command
+        .get_arguments()
+        .find(|arg| arg.get_long() == Some("data-dir"));
     let words = if arguments.split(' ').any(is_complete) {
         String::new()
     } else if arguments.split(' ').next().is_some_and(ctl::is_command) {
         flags.words("user")
     } else if let Some(user_flag) = flag_name(command, "login") {
         flags.words(user_flag)
-    } else if flags.is_local()
-        && command
-            .get_arguments()
-            .any(|arg| arg.get_long() == Some("data-dir"))
-    {
+    } else if flags.is_local() && data_dir_flag.is_some() {
         flags.words("user")
+    } else if flags.is_empty()
+        && data_dir_flag.is_some_and(Arg::is_required_set)
+        && let Some(data_dir) = local_data_dir(&EndpointOptions::default())
+    {
+        ConnectionFlags::local(&data_dir).words("user")
     } else {
         String::new()
     };

@@ -10,10 +10,9 @@ use std::time::Duration;
 use clap::Command;
 use kvorum_admin_api::endpoints;
 use kvorum_admin_api::health::{Severity, summarize};
-use kvorum_ctl::{CompleteAdvice, EndpointOptions, FindEndpoints};
-use kvorum_daemon::error_chain::error_chain;
+use kvorum_ctl::{EndpointOptions, Resolver};
 
-use crate::client::{AdminClient, ClientError, find_endpoints, local_data_dir};
+use crate::client::{AdminClient, ClientError, find_credentials, find_for_ctl, local_data_dir};
 use crate::etcdutl::SnapshotFileCommand;
 use crate::output::escape::escape_for_terminal;
 
@@ -23,29 +22,29 @@ const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(2);
 const ETCDCTL: &str = "etcdctl";
 /// Commands that are also available without the `ctl` prefix, and have their own completions and man pages. Each has its
 /// description in kvorum's help.
-const SHORTCUTS: [(&str, &str); 4] = [
+pub(crate) const SHORTCUTS: [(&str, &str); 10] = [
     ("get", "Print a key, or a range of keys"),
     ("put", "Set the value of a key"),
     ("del", "Delete a key, or a range of keys"),
     ("watch", "Print the changes of keys as they happen"),
+    ("txn", "Compare and change several keys atomically"),
+    ("lease", "Grant, renew and revoke leases"),
+    ("lock", "Hold a lock while a command runs"),
+    ("user", "Manage users and their passwords"),
+    ("role", "Manage roles and their permissions"),
+    ("auth", "Enable and disable authentication"),
 ];
 /// Like [`SHORTCUTS`], but without those.
-pub(crate) const UNLISTED_SHORTCUTS: [&str; 15] = [
+pub(crate) const UNLISTED_SHORTCUTS: [&str; 9] = [
     "alarm",
-    "auth",
     "check",
     "compaction",
     "defrag",
     "downgrade",
     "elect",
     "endpoint",
-    "lease",
-    "lock",
     "make-mirror",
     "move-leader",
-    "role",
-    "txn",
-    "user",
 ];
 /// Abbreviation of `compaction` that etcd's documentation uses. etcdctl's parser accepts it as a prefix.
 const COMPACT: &str = "compact";
@@ -58,20 +57,31 @@ pub(crate) fn commands() -> Vec<Command> {
     shortcuts.into_iter().flatten().chain([all]).collect()
 }
 
+/// Adds what only the completions list: the remaining shortcuts, and the global options of all.
+pub(crate) fn complete_shortcuts(root: Command) -> Command {
+    let all = kvorum_ctl::command::<SnapshotFileCommand>();
+    let unlisted = UNLISTED_SHORTCUTS.map(|name| all.find_subcommand(name).cloned());
+
+    root.subcommands(unlisted.into_iter().flatten())
+        .mut_subcommands(|command| match command.get_name() {
+            name if is_command(name) && name != all.get_name() => command.args(all.get_arguments()),
+            _ => command,
+        })
+}
+
 /// Runs the command if it is one of etcdctl's. These have their own parser, to match etcdctl's errors and exit codes.
 pub(crate) fn run(
     args: impl Iterator<Item = OsString>,
-    complete: CompleteAdvice,
+    complete_advice: fn(&EndpointOptions, Option<&str>, &str) -> String,
 ) -> Option<ExitCode> {
     let args = ctl_args(args.collect())?;
-    let find: FindEndpoints =
-        |access| find_endpoints(access).map_err(|error| error_chain(&error).into());
-    Some(kvorum_ctl::run::<SnapshotFileCommand>(
-        args,
-        find,
+    let resolver = Resolver {
+        find_endpoints: find_for_ctl,
+        find_credentials,
         explain_failure,
-        complete,
-    ))
+        complete_advice,
+    };
+    Some(kvorum_ctl::run::<SnapshotFileCommand>(args, resolver))
 }
 
 /// Returns the first line of `kvorum status`, if the command was meant for the local member and that line is an alert.

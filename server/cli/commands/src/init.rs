@@ -17,7 +17,7 @@ use kvorum_settings::LISTEN_CONSOLE_URL;
 use kvorum_storage::data_dir::{IDENTITY, PKI};
 
 use crate::admin::setup_link;
-use crate::client::AdminClient;
+use crate::client::{AdminClient, data_dir_or_default};
 use crate::service;
 use crate::setting_flags::save_for_later_starts;
 
@@ -40,7 +40,7 @@ pub(crate) struct InitArgs {
     /// the `members` setting
     #[arg(long, conflicts_with = "advertise")]
     start_empty: bool,
-    /// Data directory, for --start-empty [default: the service's]
+    /// Data directory, for --start-empty [default: $KVORUM_DATA_DIR, or the service's]
     #[arg(long, value_name = "DIR", requires = "start_empty")]
     data_dir: Option<PathBuf>,
 }
@@ -48,7 +48,7 @@ pub(crate) struct InitArgs {
 impl InitArgs {
     pub(crate) fn run(self) -> Result<String> {
         if self.start_empty {
-            return start_empty(&self.data_dir.unwrap_or_else(config::default_data_dir));
+            return start_empty(&data_dir_or_default(self.data_dir.as_ref()));
         }
 
         let flags = [

@@ -119,7 +119,7 @@ fn run_own(command: CliCommand) -> Outcome {
             };
         }
         CliCommand::Other(command) => command.run(),
-        CliCommand::Version => print(&cli::version()),
+        CliCommand::Version(json) => report_data(cli::version(json)),
         CliCommand::Completions { shell } => print(&cli::completions(shell)),
         CliCommand::Man { dir } => {
             exit_code(cli::write_man_pages(&dir).map(|()| ProcessExit::Success))
@@ -151,7 +151,7 @@ pub(crate) enum Command {
     /// Manage, check and repair members
     #[command(subcommand)]
     Member(member::MemberCommand),
-    /// Show and change the settings that all members share
+    /// Show and change the shared settings, and check kvorum.toml
     #[command(subcommand)]
     Config(cluster_config::ConfigCommand),
     /// Manage notifications about health checks
@@ -204,7 +204,7 @@ impl Command {
             Self::Logs(args) => exit_code(args.run()),
             Self::Member(command) => command.run(),
             Self::Events(args) => report_data(args.run()),
-            Self::Config(command) => report_data(command.run()),
+            Self::Config(command) => exit_code(command.run()),
             Self::Notify(command) => report(command.run()),
             Self::Upgrade(args) => report(args.run()),
             Self::Access(args) => report_data(args.run()),

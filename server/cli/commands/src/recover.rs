@@ -14,7 +14,8 @@ use kvorum_daemon::data_dir::owner;
 use kvorum_storage::data_dir::{Marker, REPLACED};
 use serde_json::{Value, json};
 
-use crate::client::{ClientError, EndpointArgs};
+use crate::client::{ClientError, EndpointArgs, data_dir_or_default};
+use crate::output::confirm::YesFlag;
 use crate::output::escape::escape_for_terminal;
 use crate::output::report::JsonFlag;
 use crate::{member_dir_parser, service, set_aside};
@@ -52,7 +53,7 @@ pub(crate) enum RecoverCommand {
     ForceSingle(ForceSingleArgs),
     /// Move the files of a stopped member to the folder `replaced`, so that its host can join a cluster again
     SetAside {
-        /// Data directory of the stopped member [default: the service's]
+        /// Data directory of the stopped member [default: $KVORUM_DATA_DIR, or the service's]
         #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
         data_dir: Option<PathBuf>,
     },
@@ -79,6 +80,8 @@ pub(crate) struct ForceSingleArgs {
     #[arg(long, value_name = "N", default_value_t = 1_000_000_000)]
     #[arg(value_parser = value_parser!(i64).range(0..=i64::MAX))]
     bump_revision: i64,
+    #[command(flatten)]
+    yes: YesFlag,
 }
 
 impl RecoverCommand {
@@ -91,7 +94,7 @@ impl RecoverCommand {
             }
             Self::ForceSingle(args) => args.run(),
             Self::SetAside { data_dir } => {
-                let data_dir = data_dir.unwrap_or_else(config::default_data_dir);
+                let data_dir = data_dir_or_default(data_dir.as_ref());
                 Ok(match set_aside::move_member(&data_dir)? {
                     Some(_) => String::new(),
                     None => format!("{} has no member; nothing changed.\n", data_dir.display()),
@@ -133,6 +136,11 @@ impl ForceSingleArgs {
             bump_revision: self.bump_revision,
         };
         owner::check(&options.data_dir, "recover force-single ...")?;
+        self.yes.ask(&format!(
+            "Remove all other members from the cluster in {}, and lose the writes that only they have?",
+            options.data_dir.display()
+        ))?;
+
         let recovered = force_new_cluster(&options)?;
         Ok(describe(&recovered, &options.data_dir, &known))
     }

@@ -161,7 +161,8 @@ impl RestoreArgs {
 
         let mut is_drill = !self.original_is_gone;
         if io::stdin().is_terminal() {
-            ensure!(confirm("Restore this?")?, "nothing was restored");
+            let question = format!("Restore {from} into {}?", current.data_dir.display());
+            ensure!(confirm(&question)?, "nothing was restored");
             is_drill = is_drill
                 && !confirm("Is the original cluster permanently gone? In a drill, answer no.")?;
         }

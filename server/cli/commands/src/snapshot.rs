@@ -37,6 +37,8 @@ pub(crate) struct SaveArgs {
     #[arg(value_parser = output_file_parser())]
     file: PathBuf,
     #[command(flatten)]
+    json: JsonFlag,
+    #[command(flatten)]
     cluster: EndpointArgs,
     /// Connection timeout
     #[arg(long, value_name = "SECONDS", default_value_t = 5, value_parser = value_parser!(u64).range(1..=3600))]
@@ -116,7 +118,9 @@ impl SaveArgs {
             text.push_str(&format!("Server version {version}\n"));
         }
 
-        Ok(text)
+        let report =
+            json!({ "file": self.file.to_string_lossy(), "seconds": seconds, "version": version });
+        self.json.render(&report, |_| text)
     }
 }
 

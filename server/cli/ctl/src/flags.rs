@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::parser::ValueSource;
-use clap::{ArgAction, ArgMatches, Args, Command};
+use clap::{ArgAction, ArgMatches, Args, Command, FromArgMatches as _};
 use kvorum_pki::redact;
 use kvorum_proto::parse_duration;
 
@@ -20,6 +20,33 @@ const OTHER_VARIABLES: [&str; 3] = [
     "ETCDCTL_WATCH_KEY",
     "ETCDCTL_WATCH_RANGE_END",
 ];
+/// The only global option without a variable.
+const SITE: &str = "site";
+
+/// Endpoints and certificates as specified by the user.
+#[derive(Clone, Debug, Default)]
+pub struct EndpointOptions {
+    /// Addresses or URLs.
+    pub endpoints: Vec<String>,
+    /// Data directory of a member on this host.
+    pub data_dir: Option<PathBuf>,
+    /// Name of a site in the workstation's profile.
+    pub site: Option<String>,
+    /// Root certificates for verifying the members.
+    pub trusted_ca: Option<PathBuf>,
+    /// Client certificate chain.
+    pub cert: Option<PathBuf>,
+    /// Client private key.
+    pub key: Option<PathBuf>,
+}
+
+impl EndpointOptions {
+    /// Returns `true` if an option says which cluster to use.
+    #[must_use]
+    pub const fn selects_cluster(&self) -> bool {
+        !self.endpoints.is_empty() || self.data_dir.is_some() || self.site.is_some()
+    }
+}
 
 /// Options shared by all commands.
 #[derive(Args, Clone, Debug)]
@@ -32,6 +59,9 @@ pub(crate) struct GlobalFlags {
     /// ~/.local/state/kvorum or /var/lib/kvorum]
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
+    /// Site that client.toml lists
+    #[arg(long, global = true, value_name = "NAME", conflicts_with = "data_dir")]
+    pub(crate) site: Option<String>,
     /// PEM root certificates for verifying the members
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) cacert: Option<PathBuf>,
@@ -100,6 +130,44 @@ pub(crate) struct GlobalFlags {
     pub(crate) debug: bool,
 }
 
+impl GlobalFlags {
+    /// Returns the options of a command without flags; `None` if a variable is invalid.
+    pub(crate) fn from_variables() -> Option<Self> {
+        let command = like_etcdctl(Self::augment_args(Command::new("ctl")));
+        Self::from_arg_matches(&command.try_get_matches_from(["ctl"]).ok()?).ok()
+    }
+
+    /// Returns the options without the address and the credentials that variables have set.
+    pub(crate) fn without_connection_variables(&self, matches: &ArgMatches) -> Self {
+        let is_flag = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
+        let mut flags = self.clone();
+
+        flags.endpoints.retain(|_| is_flag("endpoints"));
+        for (id, path) in [
+            ("data_dir", &mut flags.data_dir),
+            ("cacert", &mut flags.cacert),
+            ("cert", &mut flags.cert),
+            ("key", &mut flags.key),
+        ] {
+            path.take_if(|_| !is_flag(id));
+        }
+        flags.user.take_if(|_| !is_flag("user"));
+        flags.password.take_if(|_| !is_flag("password"));
+        flags
+    }
+
+    pub(crate) fn endpoint_options(&self) -> EndpointOptions {
+        EndpointOptions {
+            endpoints: self.endpoints.clone(),
+            data_dir: self.data_dir.clone(),
+            site: self.site.clone(),
+            trusted_ca: self.cacert.clone(),
+            cert: self.cert.clone(),
+            key: self.key.clone(),
+        }
+    }
+}
+
 /// Makes a command parse options as etcdctl does: [`like_cobra`], and with environment variables for the global options.
 pub(crate) fn like_etcdctl(command: Command) -> Command {
     like_cobra(with_variables(command))
@@ -110,7 +178,7 @@ fn with_variables(command: Command) -> Command {
         .mut_args(|arg| {
             let variable = variable(arg.get_id().as_str());
             let is_set = env::var_os(&variable).is_some_and(|value| !value.is_empty());
-            if arg.is_global_set() && is_set {
+            if arg.is_global_set() && is_set && arg.get_id() != SITE {
                 arg.env(variable).hide_env(true)
             } else {
                 arg
@@ -139,6 +207,7 @@ pub(crate) fn check_variables(command: &Command, matches: &ArgMatches) -> Result
     let known: Vec<(&str, String)> = command
         .get_arguments()
         .map(|arg| arg.get_id().as_str())
+        .filter(|id| *id != SITE)
         .map(|id| (id, variable(id)))
         .collect();
     for (id, variable) in &known {

@@ -48,11 +48,11 @@ pub use commands::maintenance::SnapshotExtension;
 pub use commands::snapshot::{check_output_file, save_snapshot};
 pub use failure::Failure;
 pub use feed::{Feed, FeedUpdate, follow_prefix};
+pub use flags::EndpointOptions;
 pub use output::go_text::format_bytes;
 pub use output::table::format_table;
 pub use session::{
-    Client, CompleteAdvice, Credentials, EndpointOptions, ExplainFailure, FindEndpoints,
-    credentials,
+    Client, Credentials, EtcdctlTarget, FindEndpoints, Resolver, credentials, split_login,
 };
 pub use signals::{Signals, exit_on_signal_as_pid_1, leave_signals_to_handlers};
 pub use stderr::{print_to_stderr, without_secrets};

@@ -85,7 +85,7 @@ pub(crate) struct AddArgs {
 impl AppCommand {
     pub(crate) fn run(self) -> Result<String> {
         match self {
-            Self::Add(args) => add(args),
+            Self::Add(args) => args.issue.report(add(&args)?),
             Self::List {
                 name,
                 json,
@@ -96,13 +96,12 @@ impl AppCommand {
             Self::Renew(args) => renew(args),
             Self::SetGroups => groups::set_all(),
             Self::Remove { name, yes, cluster } => {
+                let client = cluster.client()?;
                 yes.ask(&format!(
                     "Remove application {name}, and revoke its credentials permanently?"
                 ))?;
                 let request = DeleteApplicationRequest { name };
-                let Empty {} = cluster
-                    .client()?
-                    .call(endpoints::DeleteApplication, &request)?;
+                let Empty {} = client.call(endpoints::DeleteApplication, &request)?;
                 Ok(format!("application {} is removed\n", request.name))
             }
         }
@@ -123,7 +122,7 @@ fn list(name: Option<&str>, json: JsonFlag, cluster: &EndpointArgs) -> Result<St
     json.render(application, |_| list::describe_one(application, &response))
 }
 
-fn add(args: AddArgs) -> Result<String> {
+fn add(args: &AddArgs) -> Result<String> {
     if args.issue.token.is_some() {
         return args.issue.run(&args.access);
     }
@@ -131,7 +130,7 @@ fn add(args: AddArgs) -> Result<String> {
     let client = args.issue.cluster.client()?;
     let name = &args.issue.name;
     if args.password {
-        return password::add(&args, &client);
+        return password::add(args, &client);
     }
 
     let response = client.get(endpoints::ListApplications)?;

@@ -76,10 +76,10 @@ pub(super) fn renew(client: &AdminClient, name: &str, dir: PathBuf) -> Result<St
 }
 
 fn save(credentials: &ApplicationCredentials, output: &OutputDir) -> Result<String> {
-    output.write(credentials)?;
+    let profile = output.write(credentials)?;
 
     warn(credentials.warnings.iter());
-    Ok(format_usage(credentials, output))
+    Ok(format_usage(credentials, output) + &profile)
 }
 
 /// Fails with the first difference between the arguments and the result of an earlier run.

@@ -10,7 +10,8 @@ use kvorum_pki::safe_path;
 use kvorum_pki::secret_files::{self, PUBLIC_MODE, SECRET_MODE};
 use rustix::fs::Access;
 
-use crate::credentials::absolute;
+use crate::client::split_list;
+use crate::credentials::{absolute, client_config};
 
 /// Output directory. If it was created for this command and stays empty, it is removed on drop.
 pub(super) struct OutputDir {
@@ -50,8 +51,8 @@ impl OutputDir {
         Ok(output)
     }
 
-    /// Writes each file atomically.
-    pub(super) fn write(&self, credentials: &ApplicationCredentials) -> Result<()> {
+    /// Writes each file atomically, and returns a note on how to use `client.toml`.
+    pub(super) fn write(&self, credentials: &ApplicationCredentials) -> Result<String> {
         let files = credentials.files.iter();
         let modes: Result<Vec<u32>> = files.map(|file| mode_of(&file.name, &self.user)).collect();
 
@@ -66,7 +67,20 @@ impl OutputDir {
             self.set_owner(&self.path.join(&file.name))?;
         }
 
-        self.set_owner(&self.path)
+        let note = self.write_profile(credentials)?;
+        self.set_owner(&self.path)?;
+        Ok(note)
+    }
+
+    /// The file names that of the password, so it has no secret, and stays valid after a renewal.
+    fn write_profile(&self, credentials: &ApplicationCredentials) -> Result<String> {
+        let find = |name: &str| credentials.files.iter().find(|file| file.name == name);
+        let urls = find("endpoints").map(|file| split_list(&file.content.0, '\n'));
+
+        let password = format!("{}.password", self.user);
+        let mut values = vec![("user", self.user.as_str()), ("password-file", &password)];
+        values.extend(find("ca.crt").map(|file| ("cacert", file.name.as_str())));
+        client_config::write(&self.path, &urls.unwrap_or_default(), &values)
     }
 
     fn set_owner(&self, path: &Path) -> Result<()> {

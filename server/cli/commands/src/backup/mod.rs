@@ -40,7 +40,12 @@ pub(crate) enum BackupCommand {
         cluster: EndpointArgs,
     },
     /// Take a snapshot now, and wait until it is verified
-    Now(EndpointArgs),
+    Now {
+        #[command(flatten)]
+        json: JsonFlag,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
     /// Write, read and delete a file in the backup target on every member that may take backups
     Test {
         #[command(flatten)]
@@ -67,7 +72,7 @@ impl BackupCommand {
         match self {
             Self::Setup(args) => args.run(),
             Self::List { json, cluster } => list(&cluster.client()?, json),
-            Self::Now(cluster) => back_up(&cluster.client()?),
+            Self::Now { json, cluster } => back_up(&cluster.client()?, json),
             Self::Test { json, cluster } => target_test::run(&cluster.client()?, json),
             Self::Download {
                 snapshot,
@@ -176,7 +181,7 @@ fn wait_for_backup_member(client: &AdminClient) -> Result<()> {
     }
 }
 
-pub(crate) fn back_up(client: &AdminClient) -> Result<String> {
+pub(crate) fn back_up(client: &AdminClient, json: JsonFlag) -> Result<String> {
     wait_for_backup_member(client)?;
     let (_, before) = state(client)?;
     let Empty {} = client.call(endpoints::RequestBackup, &Empty {})?;
@@ -191,7 +196,13 @@ pub(crate) fn back_up(client: &AdminClient) -> Result<String> {
     };
 
     match after.describe_new_snapshot(&before) {
-        Ok(description) => Ok(description + "\n"),
+        Ok(description) => {
+            let newest = after
+                .snapshots()
+                .iter()
+                .max_by_key(|snapshot| snapshot.unix_ms);
+            json.render(&newest, |_| description + "\n")
+        }
         Err(problem) => bail!(
             "failed to take a snapshot: {}",
             escape_for_terminal(&problem)

@@ -17,6 +17,7 @@ use kvorum_pki::safe_path;
 use kvorum_pki::secret_files::CA_PEM;
 use kvorum_storage::data_dir::PKI;
 use kvorum_types::Timestamp;
+use serde_json::json;
 
 use crate::client::{AdminClient, EndpointArgs, ca_status};
 use crate::credentials::write_public;
@@ -39,7 +40,8 @@ serial numbers, including those of revoked users' certificates, and is signed by
 const CREATE_HELP: &str = "\
 New clusters create a CA automatically and do not need this command. Run it on one stopped member
 only, with the settings that member will use. While other members still use http://, include both
-an https:// and an http:// URL in --listen-peer-urls. See \"Run without TLS\" in the manual.";
+an https:// and an http:// URL in --listen-peer-urls. See \"Enable TLS in a running cluster\" in
+the manual.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CaCommand {
@@ -58,6 +60,8 @@ pub(crate) enum CaCommand {
         /// Print a certificate for browsers instead, which is valid only for the names of the members
         #[arg(long)]
         browser: bool,
+        #[command(flatten)]
+        json: JsonFlag,
         #[command(flatten)]
         cluster: EndpointArgs,
     },
@@ -81,12 +85,14 @@ pub(crate) struct RotateArgs {
 #[derive(Debug, Args)]
 pub(crate) struct CrlArgs {
     /// Output file, replaced atomically [default: standard output]
-    #[arg(long, value_name = "FILE", value_parser = output_file_parser())]
+    #[arg(long, value_name = "FILE", value_parser = output_file_parser(), conflicts_with = "json")]
     out: Option<PathBuf>,
     /// Validity period of the CRL
     #[arg(long, value_name = "DURATION", default_value = "7d")]
     #[arg(allow_hyphen_values = true, value_parser = time::parse_lifetime)]
     ttl: i64,
+    #[command(flatten)]
+    json: JsonFlag,
     #[command(flatten)]
     cluster: EndpointArgs,
 }
@@ -103,10 +109,17 @@ impl CaCommand {
             }
             Self::Rotate(args) => rotate(&args),
             Self::Export {
-                browser: true,
+                browser,
+                json,
                 cluster,
-            } => export_for_browsers(&cluster.client()?),
-            Self::Export { cluster, .. } => export(&cluster),
+            } => {
+                let pem = if browser {
+                    export_for_browsers(&cluster.client()?)?
+                } else {
+                    export(&cluster)?
+                };
+                json.render(&json!({ "pem": pem }), |_| pem)
+            }
             Self::Crl(args) => revocation_list(&args),
             Self::Create(settings) => create(&read_settings(&settings.flags)?),
         }
@@ -158,7 +171,7 @@ fn revocation_list(args: &CrlArgs) -> Result<String> {
         .call(endpoints::GetRevocationList, &CrlQuery { ttl_s: args.ttl })?;
 
     match &args.out {
-        None => Ok(pem),
+        None => args.json.render(&json!({ "pem": pem }), |_| pem),
         Some(out) => {
             write_public(out, pem.as_bytes())?;
             Ok(String::new())

@@ -13,6 +13,7 @@ use kvorum_types::Timestamp;
 use serde_json::{Value, json};
 
 use crate::client::{AdminClient, EndpointArgs, ca_status, rename_user_flag};
+use crate::output::confirm::YesFlag;
 use crate::output::escape::escape_for_terminal;
 use crate::output::report::{JsonFlag, table};
 
@@ -33,6 +34,8 @@ pub(crate) enum CertCommand {
         /// If the certificate has been renewed, confirm that its current successor is revoked too
         #[arg(long, conflicts_with = "user")]
         with_renewals: bool,
+        #[command(flatten)]
+        yes: YesFlag,
         #[command(flatten)]
         args: RevokeArgs,
     },
@@ -59,8 +62,9 @@ impl CertCommand {
             Self::Revoke {
                 unlisted,
                 with_renewals,
+                yes,
                 args,
-            } => revoke(&args, unlisted, with_renewals),
+            } => revoke(&args, unlisted, with_renewals, yes),
             Self::Unrevoke(args) => unrevoke(&args),
         }
     }
@@ -154,7 +158,12 @@ fn entry_json(certificate: &CertificateSummary) -> Value {
     })
 }
 
-fn revoke(args: &RevokeArgs, allow_unlisted: bool, with_renewals: bool) -> Result<String> {
+fn revoke(
+    args: &RevokeArgs,
+    allow_unlisted: bool,
+    with_renewals: bool,
+    yes: YesFlag,
+) -> Result<String> {
     let (target, name) = revocation_target(args)?;
     let client = args.cluster.client()?;
     let listed = ca_status(&client)?.certificates;
@@ -163,6 +172,7 @@ fn revoke(args: &RevokeArgs, allow_unlisted: bool, with_renewals: bool) -> Resul
     if !allow_unlisted {
         lookup?;
     }
+    yes.ask(&format!("Revoke {name}, and close its connections?"))?;
 
     let affected = RevocationScopes::new(&listed).affected(&target);
     let request = RevokeRequest::new(target, with_renewals);

@@ -6,10 +6,10 @@ use console::{measure_text_width, strip_ansi_codes};
 use crate::output::terminal::wrap;
 
 /// Omits the options, which are the server's: `kvorum serve --help` lists them.
-const TEMPLATE: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n{before-help}";
+const TEMPLATE: &str = "{about-with-newline}{usage-heading} {usage}\n\n{before-help}";
 
 const FOOTER: &str = "\
-Also: version, completions, man. Most other commands of ctl work without it too.
+Also: ctl, which has all of etcdctl's commands, and version, completions, man.
 Run `kvorum COMMAND --help` for options, and `kvorum serve --help` for settings.";
 
 /// Width below which the description of an option starts on a line of its own.
@@ -18,12 +18,18 @@ const WIDE_COLUMNS: u16 = 120;
 /// Headings and the names of their commands. The descriptions come from the command definitions.
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Get started", &["init", "join", "demo", "serve"]),
-    ("Use", &["put", "get", "del", "watch", "keys", "app", "ctl"]),
+    (
+        "Use",
+        &[
+            "put", "get", "del", "watch", "txn", "lease", "lock", "keys", "app",
+        ],
+    ),
     ("Monitor", &["status", "events", "logs", "doctor", "notify"]),
     (
         "Manage",
         &[
-            "member", "token", "config", "upgrade", "access", "admin", "cert", "ca",
+            "member", "token", "config", "upgrade", "access", "admin", "user", "role", "auth",
+            "cert", "ca",
         ],
     ),
     (
@@ -62,10 +68,9 @@ fn list_commands(command: &Command) -> String {
                 .unwrap_or_default();
             text += &format!("  {:width$}  {about}\n", found.get_name());
         }
-        text.push('\n');
     }
 
-    text + FOOTER
+    text + "\n" + FOOTER
 }
 
 /// Leaves space for the descriptions of options on a narrow terminal.

@@ -13,7 +13,9 @@ use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, S
 use clap_complete::{Shell, generate};
 use kvorum_settings::host_settings;
 use kvorum_v3rpc::SERVER_VERSION;
+use serde_json::json;
 
+use crate::output::report::JsonFlag;
 use crate::output::terminal;
 use crate::setting_flags::{HELP_ALL, SettingFlags, show_all};
 
@@ -50,7 +52,7 @@ pub(crate) enum CliCommand {
     #[command(flatten)]
     Other(Box<crate::Command>),
     /// Print the version
-    Version,
+    Version(JsonFlag),
     /// Generate a shell completion script
     Completions {
         /// Target shell
@@ -171,16 +173,18 @@ fn join_bool_values(args: impl Iterator<Item = OsString>) -> Vec<OsString> {
     joined
 }
 
-pub(crate) fn version() -> String {
-    format!(
-        "kvorum {} (etcd API {SERVER_VERSION})\n",
-        env!("CARGO_PKG_VERSION")
-    )
+pub(crate) fn version(json: JsonFlag) -> Result<String> {
+    let version = env!("CARGO_PKG_VERSION");
+    let report = json!({ "version": version, "etcd_api": SERVER_VERSION });
+    json.render(&report, |_| {
+        format!("kvorum {version} (etcd API {SERVER_VERSION})\n")
+    })
 }
 
 pub(crate) fn completions(shell: Shell) -> String {
     let mut script = Vec::new();
-    generate(shell, &mut command(), "kvorum", &mut script);
+    let mut command = crate::ctl::complete_shortcuts(command());
+    generate(shell, &mut command, "kvorum", &mut script);
     String::from_utf8_lossy(&script).into_owned()
 }
 
@@ -199,8 +203,18 @@ pub(crate) fn command() -> clap::Command {
 
     // List them after kvorum's own commands.
     let others = crate::ctl::commands().into_iter().chain([etcd]);
-    examples::add(Cli::command(), &["kvorum"])
+    examples::add(add_short_yes(Cli::command()), &["kvorum"])
         .subcommands(others.map(|command| command.display_order(100)))
+}
+
+/// Gives every `--yes` its short form.
+fn add_short_yes(command: clap::Command) -> clap::Command {
+    command
+        .mut_args(|arg| match arg.get_long() {
+            Some("yes") => arg.short('y'),
+            _ => arg,
+        })
+        .mut_subcommands(add_short_yes)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use http::{Method, Request, StatusCode, header};
+use http::{Method, Request, StatusCode, Uri, header};
 use http_body_util::BodyExt as _;
 use kvorum_admin_api::{
     Download, Empty, Endpoint as ApiEndpoint, ErrorBody, ErrorCode, Input, Route, STALE_HEADER,
@@ -59,6 +59,10 @@ pub(crate) enum ClientError {
          members. If they have none, run `kvorum recover plan` on one of them"
     )]
     AwaitingReplacement(String),
+    #[error(
+        "the names in the arguments are too long for one request; exclude whole folders instead of their keys"
+    )]
+    TooLong,
     /// The request was not sent.
     #[error(transparent)]
     Call(#[from] CallError),
@@ -117,6 +121,15 @@ impl AdminClient {
     pub(crate) fn with_stale_warning(self) -> Self {
         self.warns_if_stale.store(true, Ordering::Relaxed);
         self
+    }
+
+    /// Returns another client of the same members.
+    pub(super) fn duplicate(&self) -> Self {
+        Self::new(
+            self.data_dir.clone(),
+            self.endpoints.clone(),
+            self.credentials.clone(),
+        )
     }
 
     /// Creates a client of the member that runs on `data_dir`, and of no other.
@@ -281,9 +294,10 @@ impl AdminClient {
             Input::Get => Method::GET,
             Input::Post | Input::Upload => Method::POST,
         };
+        let uri = Uri::try_from(path).map_err(|_| ClientError::TooLong)?;
         let mut request = Request::builder()
             .method(method)
-            .uri(path)
+            .uri(uri)
             .header(header::CONTENT_TYPE, "application/json");
         if let Some(token) = token {
             request = request.header(header::AUTHORIZATION, token);

@@ -1,12 +1,11 @@
 //! The flags with which a printed command acts on the same cluster as the command that prints it.
 //!
-//! It may be pasted into a shell with other variables or another working directory, so it gets flags for whatever
-//! selected the cluster, and absolute paths. It never gets a password.
+//! It gets the flags of that command's own line, with absolute paths, and never a password.
 
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
-use kvorum_ctl::Endpoint;
+use kvorum_ctl::EndpointOptions;
 use kvorum_types::shell_quote;
 
 use crate::output::escape::shell_key;
@@ -22,34 +21,54 @@ pub(crate) struct ConnectionFlags {
 
 impl ConnectionFlags {
     pub(crate) fn local(data_dir: &Path) -> Self {
+        let options = EndpointOptions {
+            data_dir: Some(data_dir.to_owned()),
+            ..EndpointOptions::default()
+        };
+        Self::new(&options, None)
+    }
+
+    pub(crate) fn site(name: &str) -> Self {
+        let options = EndpointOptions {
+            site: Some(name.to_owned()),
+            ..EndpointOptions::default()
+        };
+        Self::new(&options, None)
+    }
+
+    /// The endpoints must have no password.
+    pub(super) fn new(options: &EndpointOptions, user: Option<&str>) -> Self {
+        let mut flags = String::new();
+        if let Some(site) = &options.site {
+            flags += &format!(" --site {}", shell_quote(site));
+        }
+        if !options.endpoints.is_empty() {
+            flags += &format!(" --endpoints {}", shell_quote(&options.endpoints.join(",")));
+        }
+        for (name, path) in [
+            ("cacert", &options.trusted_ca),
+            ("cert", &options.cert),
+            ("key", &options.key),
+        ] {
+            flags.extend(path.as_deref().map(|path| path_flag(name, path)));
+        }
+
+        let is_local = flags.is_empty() && options.data_dir.is_some();
+        flags.extend(
+            options
+                .data_dir
+                .as_deref()
+                .map(|dir| path_flag("data-dir", dir)),
+        );
         Self {
-            flags: path_flag("data-dir", data_dir),
-            user: None,
-            is_local: true,
+            flags,
+            user: user.filter(|_| !is_local).map(shell_quote),
+            is_local,
         }
     }
 
-    /// All endpoints must have the same files.
-    pub(super) fn remote(endpoints: &[Endpoint], user: Option<&str>) -> Self {
-        let urls = Vec::from_iter(endpoints.iter().map(Endpoint::url));
-        let mut flags = format!(" --endpoints {}", shell_quote(&urls.join(",")));
-
-        if let Some(first) = endpoints.first() {
-            let files = [
-                ("cacert", &first.trusted_ca),
-                ("cert", &first.cert),
-                ("key", &first.key),
-            ];
-            for (name, path) in files {
-                flags.extend(path.as_deref().map(|path| path_flag(name, path)));
-            }
-        }
-
-        Self {
-            flags,
-            user: user.map(shell_quote),
-            is_local: false,
-        }
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.flags.is_empty()
     }
 
     /// Returns `true` if the only flag is `--data-dir`.

@@ -1,6 +1,7 @@
-//! `kvorum config`: shows and changes the cluster settings through the local member's admin socket.
+//! `kvorum config`: shows and changes the cluster settings of a running cluster, and checks a configuration file.
 
 mod assignments;
+mod check;
 
 use std::fmt::Write as _;
 
@@ -10,6 +11,7 @@ use kvorum_admin_api::settings::{
     ClusterConfig, ClusterSetting, SettingChanges, UpdateConfigRequest,
 };
 use kvorum_admin_api::{Empty, MemberResponse, endpoints};
+use kvorum_daemon::exit::ProcessExit;
 use kvorum_member::settings::SettingsError;
 
 use crate::client::{AdminClient, EndpointArgs};
@@ -22,6 +24,23 @@ const LISTED_CHARS_MAX: usize = 48;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
+    #[command(flatten)]
+    Cluster(ClusterCommand),
+    /// Validate a kvorum.toml, without a cluster or the files that it names
+    Check(check::CheckArgs),
+}
+
+impl ConfigCommand {
+    pub(crate) fn run(self) -> Result<ProcessExit> {
+        match self {
+            Self::Cluster(command) => Ok(crate::print_output(&command.run()?)),
+            Self::Check(args) => args.run(),
+        }
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClusterCommand {
     /// List the cluster settings, and the members that override them
     List {
         #[command(flatten)]
@@ -39,9 +58,6 @@ pub(crate) enum ConfigCommand {
         cluster: EndpointArgs,
     },
     /// Change settings on all members, without a restart
-    #[command(
-        after_help = "Example: kvorum config set cluster-name=production quota-backend-bytes=8GiB"
-    )]
     Set {
         /// Settings to change together, each as NAME=VALUE or NAME VALUE
         #[arg(value_name = "NAME=VALUE", required_unless_present = "from_file")]
@@ -62,8 +78,8 @@ pub(crate) enum ConfigCommand {
     },
 }
 
-impl ConfigCommand {
-    pub(crate) fn run(self) -> Result<String> {
+impl ClusterCommand {
+    fn run(self) -> Result<String> {
         match self {
             Self::List { json, cluster } => json.render(
                 &cluster

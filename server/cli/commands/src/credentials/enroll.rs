@@ -8,7 +8,7 @@ use kvorum_pki::secret_files::SECRET_MODE;
 use kvorum_pki::{JoinToken, KeyPair, safe_path};
 
 use super::output_files::{self, OutputFiles};
-use super::{Holder, certificates, renew, usage_hint, write_profile};
+use super::{Holder, certificates, client_config, renew, usage_hint};
 use crate::join_token::JOIN_TIMEOUT;
 
 /// Obtains and saves the certificate. The token must have been issued for `user`.
@@ -51,7 +51,7 @@ pub(super) fn enroll<H: Holder>(
         endpoints.to_vec()
     };
     output.write_endpoints(&addresses)?;
-    let profile = write_profile::<H>(&output, &addresses)?;
+    let profile = client_config::write_for_certificate(&output, &addresses)?;
 
     // The token does not say which keys its user may access.
     let may_be_kubernetes = H::ROLE == JoinTokenRole::Client;

@@ -8,9 +8,10 @@ use kvorum_admin::declared_users::{self, UserAccess};
 use kvorum_admin_api::applications::{KeyScope, Prefixes};
 use kvorum_pki::secret_files::SECRET_MODE;
 use kvorum_pki::{KeyPair, PublicKeyDigest, declared_certificate};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::output_files::{OutputFiles, read_key, replace, write_public};
+use crate::output::report::JsonFlag;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Access {
@@ -38,6 +39,8 @@ pub(crate) struct KeygenArgs {
     /// Output directory. A key that it has already is kept [default: NAME]
     #[arg(long, value_name = "DIR")]
     out_dir: Option<PathBuf>,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 impl KeygenArgs {
@@ -72,7 +75,11 @@ impl KeygenArgs {
             files.key.display(),
             files.cert.display()
         );
-        Ok(self.section(PublicKeyDigest::of(&key)))
+
+        let digest = PublicKeyDigest::of(&key);
+        let section = self.section(digest);
+        let report = json!({ "name": name, "public_key": digest.to_string(), "section": section });
+        self.json.render(&report, |_| section)
     }
 
     fn access(&self) -> UserAccess {

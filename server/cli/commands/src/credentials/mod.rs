@@ -3,6 +3,7 @@
 //! Start reading at [`IssueArgs::run`]. A certificate is issued with an administrator's rights, or with a token
 //! ([`enroll`]); after that, it authorizes its own renewal ([`renew`]).
 
+pub(crate) mod client_config;
 mod enroll;
 mod existing;
 mod keygen;
@@ -23,7 +24,6 @@ use kvorum_admin_api::{
 use kvorum_daemon::error_chain::error_chain;
 use kvorum_daemon::host::sudo;
 use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, certificates_from_pem, csr};
-use kvorum_types::shell_quote;
 use output_files::{CreatedDirs, OutputFiles, check_file_name};
 use rustls::pki_types::CertificateDer;
 use serde_json::json;
@@ -32,6 +32,7 @@ use usage_hint::usage_hint;
 use crate::client::{AdminClient, EndpointArgs};
 use crate::join_token;
 use crate::join_token::read_token;
+use crate::output::escape::escape_lines;
 use crate::output::report::JsonFlag;
 use crate::output::time;
 
@@ -99,6 +100,8 @@ pub(crate) struct IssueArgs {
     #[arg(long, value_name = "USER[:GROUP]")]
     owner: Option<String>,
     #[command(flatten)]
+    json: JsonFlag,
+    #[command(flatten)]
     pub(crate) cluster: EndpointArgs,
 }
 
@@ -107,7 +110,31 @@ impl IssueArgs {
         self.out_dir.clone().unwrap_or_else(|| (&self.name).into())
     }
 
-    pub(crate) fn run<H: Holder>(self, holder: &H) -> Result<String> {
+    /// Returns the output of a command that has returned `text`. With `--json`, that lists the files instead.
+    pub(crate) fn report(&self, text: String) -> Result<String> {
+        if !self.json.is_set || self.remote {
+            return Ok(text);
+        }
+        eprintln!("{}", escape_lines(text.trim_end()));
+
+        let dir = absolute(&self.out_dir())?;
+        let file = |name: &str| {
+            let path = dir.join(name);
+            path.exists().then(|| path.display().to_string())
+        };
+        let own_file = |extension| file(&format!("{}.{extension}", self.name));
+        let report = json!({
+            "name": self.name,
+            "cacert": file("ca.crt"),
+            "cert": own_file("crt"),
+            "key": own_file("key"),
+            "password_file": own_file("password"),
+            "client_config": file(client_config::FILE_NAME),
+        });
+        self.json.render(&report, |_| text)
+    }
+
+    pub(crate) fn run<H: Holder>(&self, holder: &H) -> Result<String> {
         check_file_name(&self.name)?;
 
         match &self.token {
@@ -127,7 +154,7 @@ impl IssueArgs {
             ttl_s: 0,
             member_id: None,
         };
-        let command = join_token::create(&client, &request, JsonFlag { is_set: false })?;
+        let command = join_token::create(&client, &request, self.json)?;
         eprintln!(
             "Run this once on the other host, with sudo. It writes the files to a new directory, or to --out-dir DIR:"
         );
@@ -208,7 +235,7 @@ impl IssueArgs {
             }
         };
 
-        let profile = write_profile::<H>(&output, &addresses)?;
+        let profile = client_config::write_for_certificate(&output, &addresses)?;
         if let Some(owner) = owner {
             ownership::set(&[&output.key, &output.cert], owner)?;
             // The owner must be able to enter the directory, and to replace the files at a renewal.
@@ -284,26 +311,6 @@ impl RenewArgs {
     pub(crate) fn run(self) -> Result<String> {
         renew::run(&self)
     }
-}
-
-/// Writes an administrator's `client.toml` beside the certificate, unless one exists. Returns a note on how to use it.
-fn write_profile<H: Holder>(output: &OutputFiles, addresses: &[String]) -> Result<String> {
-    let path = output.dir.join("client.toml");
-    if H::ROLE != JoinTokenRole::Admin || path.symlink_metadata().is_ok() {
-        return Ok(String::new());
-    }
-
-    // JSON's strings and lists are valid TOML.
-    let [cert, key] = ["crt", "key"].map(|extension| json!(format!("{}.{extension}", output.user)));
-    let endpoints = json!(addresses);
-    let text =
-        format!("endpoints = {endpoints}\ncacert = \"ca.crt\"\ncert = {cert}\nkey = {key}\n");
-    write_public(&path, text.as_bytes())?;
-
-    Ok(format!(
-        "\nkvorum's commands need no flags if this directory is ~/.config/kvorum, or after:\n  export KVORUM_CLIENT_CONFIG={}\n",
-        shell_quote(&path.to_string_lossy())
-    ))
 }
 
 /// Completes the request with the user and the key, sends it and writes the files.

@@ -50,6 +50,7 @@ impl Application {
                 .flat_map(|member| member.client_urls)
                 .collect(),
             data_dir: None,
+            site: None,
             trusted_ca: Some(data_dir.with_file_name("ca.crt")),
             cert: Some(data_dir.with_file_name(format!("{name}.crt"))),
             key: Some(data_dir.with_file_name(format!("{name}.key"))),

@@ -12,6 +12,7 @@ use kvorum_admin_api::{BulkChangeRequest, ByteString, base64, endpoints, format}
 use super::plan::follow;
 use crate::client::EndpointArgs;
 use crate::output::confirm::YesFlag;
+use crate::output::report::JsonFlag;
 
 #[derive(Debug, Args)]
 pub(crate) struct DeletePrefixArgs {
@@ -19,6 +20,8 @@ pub(crate) struct DeletePrefixArgs {
     prefix: OsString,
     #[command(flatten)]
     yes: YesFlag,
+    #[command(flatten)]
+    json: JsonFlag,
     #[command(flatten)]
     cluster: EndpointArgs,
 }
@@ -40,9 +43,8 @@ impl DeletePrefixArgs {
         let listing = client.call(endpoints::ListKeys, &query)?;
         let keys = format::plural(listing.count, "key", "keys");
         self.yes.ask(&format!(
-            "Delete {keys} with the prefix {} from the cluster at {}?",
-            escaped(prefix),
-            self.cluster.location()?
+            "Delete {keys} with the prefix {}?",
+            escaped(prefix)
         ))?;
 
         let request = BulkChangeRequest {
@@ -60,6 +62,7 @@ impl DeletePrefixArgs {
             "deleted {deleted}, but kept {} that changed meanwhile\nStop the client that writes them, and repeat this command.",
             format::count(change.skipped)
         );
-        Ok(format!("Deleted {deleted}.\n"))
+        self.json
+            .render(&change, |_| format!("Deleted {deleted}.\n"))
     }
 }

@@ -6,15 +6,21 @@ use std::os::unix::ffi::OsStrExt as _;
 use anyhow::Result;
 use clap::Args;
 use kvorum_admin_api::display::{escaped, excerpt};
-use kvorum_admin_api::queries::KeysQuery;
-use kvorum_admin_api::{KeyListing, base64, endpoints, format};
+use kvorum_admin_api::queries::{KeysQuery, PrefixQuery};
+use kvorum_admin_api::{CommonPrefix, KeyListing, StorageUsage, base64, endpoints, format};
+use serde_json::json;
 
 use crate::client::EndpointArgs;
 use crate::output::report::{JsonFlag, table};
 
 const PAGE_ENTRIES: i64 = 1000;
 
+const AFTER_HELP: &str = "\
+The size of a key is that of its value. Administrators also see the bytes of the 100 largest
+folders: what their keys take of the quota, with the history that is retained.";
+
 #[derive(Debug, Args)]
+#[command(after_help = AFTER_HELP)]
 pub(crate) struct ListArgs {
     /// Folder, such as /shop/ [default: the top level]
     prefix: Option<OsString>,
@@ -45,19 +51,54 @@ impl ListArgs {
             listing.keys.extend(page.keys);
             listing.next_cursor = page.next_cursor;
         }
-        self.json.render(&listing, describe)
+
+        // Only a user who may read all keys may measure them, and the listing is useful without that.
+        let query = PrefixQuery {
+            prefix: None,
+            prefix64: query.prefix64,
+        };
+        let measure = || client.call(endpoints::GetStorageUsage, &query).ok();
+        let usage = (!listing.folders.is_empty()).then(measure).flatten();
+        let bytes_of = |folder: &CommonPrefix| folder_bytes(usage.as_ref()?, folder);
+
+        let mut report = serde_json::to_value(&listing)?;
+        for (position, folder) in listing.folders.iter().enumerate() {
+            report["folders"][position]["bytes"] = json!(bytes_of(folder));
+        }
+        self.json.render(&report, |_| describe(&listing, bytes_of))
     }
 }
 
-fn describe(listing: &KeyListing) -> String {
+/// Returns `None` for a folder that is not among the largest.
+fn folder_bytes(usage: &StorageUsage, folder: &CommonPrefix) -> Option<u64> {
+    let prefix = folder.prefix.bytes();
+    let mut parts = usage.folders.iter();
+
+    // The response skips the levels that have only one folder.
+    if parts
+        .clone()
+        .all(|part| part.prefix.bytes().starts_with(&prefix))
+    {
+        return Some(usage.bytes);
+    }
+    parts
+        .find(|part| part.prefix == folder.prefix)
+        .map(|part| part.bytes)
+}
+
+fn describe(listing: &KeyListing, bytes_of: impl Fn(&CommonPrefix) -> Option<u64>) -> String {
     if listing.folders.is_empty() && listing.keys.is_empty() {
         return "No keys.\n".to_owned();
     }
 
     let folders = listing.folders.iter().map(|folder| {
+        let keys = format::plural(folder.count, "key", "keys");
         [
             escaped(&folder.prefix.bytes()),
-            format::plural(folder.count, "key", "keys"),
+            match bytes_of(folder) {
+                Some(bytes) => format!("{keys}, {}", format::bytes(bytes)),
+                None => keys,
+            },
             String::new(),
             String::new(),
             String::new(),

@@ -257,16 +257,15 @@ impl MembershipCommand {
 }
 
 impl Target {
-    /// Returns the question before a removal. It names the member and the cluster, either of which may be the wrong one.
+    /// Returns the question before a removal. It has the name of a member that was selected by its ID.
     fn removal_question(&self) -> Result<String> {
         let overview = self.cluster.client()?.get(endpoints::GetOverview)?;
         let id = find_id(&overview.members, &self.member)?;
 
         let member = overview.members.iter().find(|member| member.id == id);
         Ok(format!(
-            "Remove member {} from {} permanently?",
-            member.map_or_else(|| id.to_string(), member_label),
-            overview.identity.cluster_name
+            "Remove member {} permanently?",
+            member.map_or_else(|| id.to_string(), member_label)
         ))
     }
 

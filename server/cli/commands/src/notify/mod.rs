@@ -8,12 +8,13 @@ use kvorum_admin_api::notifications::{
     ChannelKind, ChannelRef, ChannelStatus, Delivery, EmailSettings, NotificationsResponse,
     SaveChannelRequest, SavedChannel, SmtpSecurity,
 };
-use kvorum_admin_api::{Empty, Endpoint, Secret, endpoints, format};
+use kvorum_admin_api::{Empty, Secret, endpoints, format};
 use kvorum_pki::{redact, text_file};
 use kvorum_types::shell_quote;
 
 use crate::advice;
 use crate::client::EndpointArgs;
+use crate::output::confirm::YesFlag;
 use crate::output::report::{JsonFlag, table};
 
 #[derive(Debug, Subcommand)]
@@ -23,7 +24,12 @@ pub(crate) enum NotifyCommand {
     /// List channels
     List(ListArgs),
     /// Remove a channel and its credentials
-    Remove(ChannelArgs),
+    Remove {
+        #[command(flatten)]
+        yes: YesFlag,
+        #[command(flatten)]
+        channel: ChannelArgs,
+    },
     /// Send a test notification from the local member
     Test(ChannelArgs),
 }
@@ -116,12 +122,22 @@ impl NotifyCommand {
                 let test = advice::command(&format!("notify test {}", shell_quote(name)));
                 Ok(format!("channel {name} is saved; test it with `{test}`\n"))
             }
-            Self::Remove(args) => args
-                .send(endpoints::RemoveChannel)
-                .map(|name| format!("channel {name} is removed\n")),
-            Self::Test(args) => args
-                .send(endpoints::TestChannel)
-                .map(|name| format!("test notification sent to {name}\n")),
+            Self::Remove {
+                yes,
+                channel: ChannelArgs { name, cluster },
+            } => {
+                let client = cluster.client()?;
+                yes.ask(&format!("Remove channel {name} and its credentials?"))?;
+
+                let channel = ChannelRef { name };
+                let Empty {} = client.call(endpoints::RemoveChannel, &channel)?;
+                Ok(format!("channel {} is removed\n", channel.name))
+            }
+            Self::Test(ChannelArgs { name, cluster }) => {
+                let channel = ChannelRef { name };
+                let Empty {} = cluster.client()?.call(endpoints::TestChannel, &channel)?;
+                Ok(format!("test notification sent to {}\n", channel.name))
+            }
             Self::List(args) => {
                 let NotificationsResponse { channels, .. } =
                     args.cluster.client()?.get(endpoints::ListNotifications)?;
@@ -131,17 +147,6 @@ impl NotifyCommand {
                 })
             }
         }
-    }
-}
-
-impl ChannelArgs {
-    fn send(
-        self,
-        endpoint: impl Endpoint<Request = ChannelRef, Response = Empty>,
-    ) -> Result<String> {
-        let channel = ChannelRef { name: self.name };
-        let Empty {} = self.cluster.client()?.call(endpoint, &channel)?;
-        Ok(channel.name)
     }
 }
 

@@ -12,6 +12,7 @@ use kvorum_admin_api::{Empty, endpoints};
 
 use crate::block_on;
 use crate::client::{AdminClient, EndpointArgs};
+use crate::output::confirm::YesFlag;
 
 #[derive(Debug, Args)]
 #[command(
@@ -41,7 +42,12 @@ pub(crate) struct UpgradeArgs {
 #[derive(Debug, Subcommand)]
 enum UpgradeCommand {
     /// Raise the feature level now instead of 24 hours after the upgrade. Afterward, members cannot be downgraded
-    Finalize(EndpointArgs),
+    Finalize {
+        #[command(flatten)]
+        yes: YesFlag,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
 }
 
 impl UpgradeArgs {
@@ -50,8 +56,10 @@ impl UpgradeArgs {
             return Ok(serde_json::to_string(&BuildInfo::this_build())? + "\n");
         }
 
-        if let Some(UpgradeCommand::Finalize(cluster)) = &self.command {
-            return finalize(&cluster.client()?);
+        if let Some(UpgradeCommand::Finalize { yes, cluster }) = &self.command {
+            let client = cluster.client()?;
+            yes.ask("Raise the feature level, after which the members cannot be downgraded?")?;
+            return finalize(&client);
         }
 
         let upgrade = RollingUpgrade {

@@ -13,6 +13,7 @@ use kvorum_settings::BACKUP_TARGET;
 
 use crate::backup::back_up;
 use crate::client::{AdminClient, ClientError};
+use crate::output::report::JsonFlag;
 use crate::print_advice;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -75,7 +76,7 @@ impl UpgradeClient for BlockingClient<'_> {
     }
 
     async fn back_up(&self) -> Result<String, String> {
-        back_up(self.client).map_err(|error| error_chain(&error))
+        back_up(self.client, JsonFlag { is_set: false }).map_err(|error| error_chain(&error))
     }
 
     async fn next_poll(&self) {

@@ -24,7 +24,7 @@ use crate::failure::{ERROR, Failure};
 use crate::flags::{GlobalFlags, check_variables, like_etcdctl};
 use crate::guard;
 use crate::output::printer::print;
-use crate::session::{CompleteAdvice, ExplainFailure, FindEndpoints, Session};
+use crate::session::{Resolver, Session};
 use crate::stderr::without_secrets;
 use crate::tips::with_tip;
 
@@ -32,6 +32,7 @@ use crate::tips::with_tip;
 const VERSION: &str = "etcdctl version: 3.6.4\nAPI version: 3.6\n";
 const HELP: &str = "\
 Global options can also be set as environment variables, such as ETCDCTL_ENDPOINTS. None are needed on a member's host.
+With --data-dir or --site, the variables with an address or credentials are ignored.
 
 Exit codes:
   0    success
@@ -129,14 +130,9 @@ pub fn command<S: SnapshotExtension>() -> Command {
 
 /// Runs a command line. The first argument is the command name shown in help output.
 #[must_use]
-pub fn run<S: SnapshotExtension>(
-    args: Vec<OsString>,
-    find: FindEndpoints,
-    explain: ExplainFailure,
-    complete: CompleteAdvice,
-) -> ExitCode {
-    let result = guard::run_stage(&args)
-        .unwrap_or_else(|| execute::<S>(args, find, explain, complete).map(|()| 0));
+pub fn run<S: SnapshotExtension>(args: Vec<OsString>, resolver: Resolver) -> ExitCode {
+    let result =
+        guard::run_stage(&args).unwrap_or_else(|| execute::<S>(args, resolver).map(|()| 0));
     let failure = match result {
         Ok(code) => return ExitCode::from(code),
         Err(failure) => failure,
@@ -147,12 +143,7 @@ pub fn run<S: SnapshotExtension>(
     ExitCode::from(failure.code)
 }
 
-fn execute<S: SnapshotExtension>(
-    args: Vec<OsString>,
-    find: FindEndpoints,
-    explain: ExplainFailure,
-    complete: CompleteAdvice,
-) -> Result<(), Failure> {
+fn execute<S: SnapshotExtension>(args: Vec<OsString>, resolver: Resolver) -> Result<(), Failure> {
     let name = args.first().map(|name| name.to_string_lossy().into_owned());
     let mut command = command::<S>().bin_name(name.unwrap_or_default());
     let args = subcommands_first(&command, args);
@@ -178,21 +169,39 @@ fn execute<S: SnapshotExtension>(
         _ => {}
     }
 
-    let session = Session::new(ctl.flags, find)?;
-    let options = session.endpoint_options();
-    let login = session.flags.user.clone();
+    // The variables describe one cluster, so their credentials do not go with a flag that selects another.
+    let given = ctl.flags.without_connection_variables(&matches);
+    let mut flags = if given.data_dir.is_some() || given.site.is_some() {
+        given.clone()
+    } else {
+        ctl.flags
+    };
+
+    let options = flags.endpoint_options();
+    if flags.user.is_none()
+        && let Some((name, password)) = (resolver.find_credentials)(&options)
+    {
+        (flags.user, flags.password) = (Some(name), Some(password));
+    }
+
+    let session = Session::new(flags, resolver.find_endpoints)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
     let result = runtime?.block_on(dispatch(ctl.verb, session));
 
     result.map_err(|mut failure| {
-        if let Some(cause) = failure.is_transient.then(|| explain(&options)).flatten() {
+        if failure.is_transient
+            && let Some(cause) = (resolver.explain_failure)(&options)
+        {
             failure.text += &format!("\n{cause}");
         }
 
-        let user = login.as_deref().and_then(|login| login.split(':').next());
-        failure.text = complete(&options, user, &failure.text);
+        let user = given
+            .user
+            .as_deref()
+            .and_then(|login| login.split(':').next());
+        failure.text = (resolver.complete_advice)(&given.endpoint_options(), user, &failure.text);
         failure
     })
 }

@@ -2,7 +2,6 @@
 
 mod link;
 
-use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use crate::client::connection::{Connection, Transport, first_responding};
 use crate::client::endpoint::Endpoint;
 use crate::client::error::ConnectError;
 use crate::failure::{BAD_ARGS, BAD_CONNECTION, Failure, describe_status, is_transient};
-use crate::flags::GlobalFlags;
+use crate::flags::{EndpointOptions, GlobalFlags};
 use crate::generated::etcdserverpb::auth_client::AuthClient;
 use crate::generated::etcdserverpb::cluster_client::ClusterClient;
 use crate::generated::etcdserverpb::kv_client::KvClient;
@@ -33,30 +32,62 @@ const MAX_REQUEST_BYTES: usize = 2 << 20;
 /// Default request timeout, as in etcdctl.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Endpoints and certificates as specified by the user.
-#[derive(Clone, Debug, Default)]
-pub struct EndpointOptions {
-    /// Addresses or URLs.
-    pub endpoints: Vec<String>,
-    /// Data directory of a member on this host.
-    pub data_dir: Option<PathBuf>,
-    /// Root certificates for verifying the members.
-    pub trusted_ca: Option<PathBuf>,
-    /// Client certificate chain.
-    pub cert: Option<PathBuf>,
-    /// Client private key.
-    pub key: Option<PathBuf>,
-}
-
 /// Resolves the endpoints, taking defaults from the files of the member on this host.
 pub type FindEndpoints = fn(&EndpointOptions) -> Result<Vec<Endpoint>, Box<dyn std::error::Error>>;
 
-/// Returns what the member on this host says about the cluster's health, if the options select that member and something
-/// is wrong. etcd's errors, such as "context deadline exceeded", name no cause.
-pub type ExplainFailure = fn(&EndpointOptions) -> Option<String>;
+/// What etcdctl's commands learn from the host that they run on.
+#[derive(Clone, Copy, Debug)]
+pub struct Resolver {
+    pub find_endpoints: FindEndpoints,
+    /// Returns the user and the password that belong to the selected cluster, for a command that has no user.
+    pub find_credentials: fn(&EndpointOptions) -> Option<Credentials>,
+    /// Returns what the member on this host says about the cluster's health, if the options select that member and
+    /// something is wrong. etcd's errors, such as "context deadline exceeded", name no cause.
+    pub explain_failure: fn(&EndpointOptions) -> Option<String>,
+    /// Adds the connection flags and the user's name to the commands that an error message names.
+    pub complete_advice: fn(&EndpointOptions, Option<&str>, &str) -> String,
+}
 
-/// Adds the connection and the user's name to the commands that an error message names.
-pub type CompleteAdvice = fn(&EndpointOptions, Option<&str>, &str) -> String;
+/// The cluster that the `ETCDCTL_*` variables select.
+#[derive(Debug)]
+pub struct EtcdctlTarget {
+    /// The variable that names the cluster, as `NAME=VALUE` without a password.
+    pub variable: String,
+    /// Empty if the files of a member cannot be read.
+    pub endpoints: Vec<Endpoint>,
+    pub credentials: Option<Credentials>,
+}
+
+impl EtcdctlTarget {
+    /// Returns `None` if no variable names a cluster. It never prompts for a password.
+    #[must_use]
+    pub fn read(find: FindEndpoints) -> Option<Self> {
+        let flags = GlobalFlags::from_variables()?;
+        let url = |address: &String| {
+            let endpoint = Endpoint {
+                address: address.clone(),
+                trusted_ca: flags.cacert.clone(),
+                ..Endpoint::default()
+            };
+            endpoint.url()
+        };
+        let urls = Vec::from_iter(flags.endpoints.iter().map(url));
+        let variable = if urls.is_empty() {
+            format!("ETCDCTL_DATA_DIR={}", flags.data_dir.as_ref()?.display())
+        } else {
+            format!("ETCDCTL_ENDPOINTS={}", urls.join(","))
+        };
+
+        let login = flags.user.as_deref();
+        let credentials = login.and_then(|user| split_login(user, flags.password.as_deref()));
+        let endpoints = Session::new(flags, find).and_then(|session| session.endpoints());
+        Some(Self {
+            variable,
+            endpoints: endpoints.unwrap_or_default(),
+            credentials,
+        })
+    }
+}
 
 /// User name and password.
 pub type Credentials = (String, String);
@@ -81,20 +112,9 @@ impl Session {
         })
     }
 
-    pub(crate) fn endpoint_options(&self) -> EndpointOptions {
-        let flags = &self.flags;
-        EndpointOptions {
-            endpoints: flags.endpoints.clone(),
-            data_dir: flags.data_dir.clone(),
-            trusted_ca: flags.cacert.clone(),
-            cert: flags.cert.clone(),
-            key: flags.key.clone(),
-        }
-    }
-
     /// Resolves the endpoints. The result is never empty.
     pub(crate) fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
-        let resolved = (self.find)(&self.endpoint_options()).map_err(Failure::bad_args)?;
+        let resolved = (self.find)(&self.flags.endpoint_options()).map_err(Failure::bad_args)?;
         if resolved.is_empty() {
             return Err(Failure::bad_args(
                 "--endpoints: specify the URL of a running member",
@@ -199,12 +219,18 @@ pub fn credentials(
     let Some(user) = user.filter(|user| !user.is_empty()) else {
         return Ok(None);
     };
-    let (name, password) = match (password, user.split_once(':')) {
-        (Some(password), _) => (user, password.to_owned()),
-        (None, Some((name, password))) => (name, password.to_owned()),
-        (None, None) => (user, prompt_password(prompt)?),
-    };
-    Ok(Some((name.to_owned(), password)))
+    Ok(Some(match split_login(user, password) {
+        Some(credentials) => credentials,
+        None => (user.to_owned(), prompt_password(prompt)?),
+    }))
+}
+
+/// Like [`credentials`], but returns `None` instead of prompting.
+#[must_use]
+pub fn split_login(user: &str, password: Option<&str>) -> Option<Credentials> {
+    let given = password.map(|password| (user, password));
+    let (name, password) = given.or_else(|| user.split_once(':'))?;
+    Some((name.to_owned(), password.to_owned()))
 }
 
 /// Prompts for a password on the terminal.

@@ -5,16 +5,16 @@ use std::path::{Path, PathBuf};
 
 use clap::Command;
 
-use crate::cli::{command, try_parse};
-use crate::ctl::UNLISTED_SHORTCUTS;
+use crate::cli::{command, completions, try_parse};
+use crate::ctl::{UNLISTED_SHORTCUTS, is_command};
 
-/// Commands that keep etcd's interface.
-const FROM_ETCD: [&str; 6] = ["ctl", "get", "put", "del", "watch", "etcd"];
+/// Last words of the commands that print no data, only what they have done. All others take `--json`.
+const ACTIONS: &str = "accept admit completions convert-to-etcd create demo dismiss download finalize force-single import init join man \
+    promote reinstate rejoin relocate remove renew revoke rotate serve set set-aside set-groups setup test unrevoke unset update upgrade";
 
-/// Last words of the commands that do something, or print a file in a standard format. All others report something.
-const ACTIONS: &str = "accept add admit completions convert-to-etcd create crl delete-prefix demo dismiss download export finalize force-single import init \
-    join keygen man now promote reinstate rejoin relocate remove renew replace reset restore revoke rollback rotate save serve set set-aside set-groups setup \
-    test unrevoke unset update upgrade version";
+/// Last words of the commands that destroy something, and so ask first.
+const DESTRUCTIVE: &str =
+    "delete-prefix finalize force-single remove rename replace reset revoke rollback";
 
 /// Words that would make a flag select another operation.
 const VERBS: &str = "add create delete finalize force-single list plan reissue remove renew restore revoke rollback show";
@@ -23,12 +23,17 @@ fn contains(words: &str, word: &str) -> bool {
     words.split(' ').any(|listed| listed == word)
 }
 
+/// Returns `true` for the commands that keep etcd's interface.
+fn is_from_etcd(name: &str) -> bool {
+    is_command(name) || name == "etcd"
+}
+
 /// Returns the commands below `parent` that can be run, with their full names.
 fn runnable(parent: &Command, prefix: &str) -> Vec<(String, Command)> {
     let mut found = Vec::new();
     for child in parent.get_subcommands() {
         let name = format!("{prefix}{}", child.get_name());
-        if FROM_ETCD.contains(&&*name) {
+        if is_from_etcd(&name) {
             continue;
         }
 
@@ -59,10 +64,61 @@ fn verbs_are_subcommands_and_reports_have_json() {
             );
         }
 
-        let is_action = contains(ACTIONS, command.get_name());
+        let is_action = contains(ACTIONS, command.get_name()) || name == "notify add";
         assert!(
             is_action || flags.contains(&"json"),
             "add --json to `{name}`"
+        );
+    }
+}
+
+#[test]
+fn commands_ask_and_connect_alike() {
+    for (name, command) in runnable(&command(), "") {
+        let flag = |long| {
+            command
+                .get_arguments()
+                .find(|arg| arg.get_long() == Some(long))
+        };
+
+        // An unused token is replaced with one command.
+        if contains(DESTRUCTIVE, command.get_name()) && name != "token revoke" {
+            assert!(flag("yes").is_some(), "add YesFlag to `{name}`");
+        }
+        assert!(
+            flag("yes").is_none_or(|yes| yes.get_short() == Some('y')),
+            "{name}"
+        );
+
+        if flag("endpoints").is_some() {
+            assert!(
+                flag("site").and(flag("data-dir")).is_some(),
+                "use EndpointArgs in `{name}`"
+            );
+        }
+
+        let details = command.get_after_help().map(ToString::to_string);
+        assert!(
+            details.unwrap_or_default().matches("Example").count() <= 1,
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn completions_have_all_shortcuts_with_their_connection_flags() {
+    let script = completions(clap_complete::Shell::Fish);
+    for name in ["get", "user", "role", "auth", "lease", "lock", "txn"]
+        .into_iter()
+        .chain(UNLISTED_SHORTCUTS)
+    {
+        let is_own = |line: &&str| line.contains(&format!("using_subcommand {name}"));
+        assert!(
+            script
+                .lines()
+                .filter(is_own)
+                .any(|line| line.contains("-l site")),
+            "{name}"
         );
     }
 }
@@ -82,7 +138,7 @@ fn help_fits_one_screen_and_names_every_command() {
         let is_listed = list.contains(&format!("\n  {name}  "));
         let is_mentioned = footer.split([' ', ',', '.']).any(|word| word == name);
         assert!(
-            is_listed || is_mentioned || FROM_ETCD.contains(&name),
+            is_listed || is_mentioned,
             "add {name} to a group in cli/help.rs"
         );
     }
@@ -121,7 +177,7 @@ fn unknown_word<'a>(root: &Command, line: &'a str) -> Option<&'a str> {
         .take_while(|word| !["|", "&&", "--"].contains(word))
     {
         let is_top = std::ptr::eq(command, root);
-        if is_top && (UNLISTED_SHORTCUTS.contains(&word) || FROM_ETCD.contains(&word)) {
+        if is_top && is_from_etcd(word) {
             return None;
         }
 

@@ -4,6 +4,7 @@ use clap::{Arg, Args, Command};
 use kvorum_tests::golden::assert_up_to_date;
 
 use crate::client::EndpointArgs;
+use crate::ctl::SHORTCUTS;
 use crate::setting_flags::SettingFlags;
 
 const HEADER: &str = "\
@@ -78,6 +79,12 @@ fn section(command: &Command, level: &str, shared: &[SharedOptions]) -> String {
         "\n{level} {name}\n\n{}.\n",
         text(command.get_about()).trim_end_matches('.')
     );
+
+    let own_name = command.get_name();
+    if level == "##" && SHORTCUTS.iter().any(|(name, _)| *name == own_name) {
+        return page
+            + &format!("\nThis is short for [`kvorum ctl {own_name}`](#kvorum-ctl-{own_name}).\n");
+    }
 
     // The global options of `ctl` are listed only there.
     let is_inherited = |option: &Arg| option.is_global_set() && name.starts_with("kvorum ctl ");

@@ -1,5 +1,7 @@
 //! `kvorum status`: cluster and member health, as one member sees it.
 
+mod all_sites;
+
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use kvorum_admin_api::availability::Availability;
@@ -31,6 +33,9 @@ const OUTAGES_SHOWN: usize = 3;
                   checks. The exit code is then 1 if an endpoint fails, has no leader or reports an alarm."
 )]
 pub(crate) struct StatusArgs {
+    /// Print one line for each site in client.toml, worst first. Exits with 1 if any is unhealthy or unreachable
+    #[arg(long, conflicts_with_all = ["site", "endpoints", "data_dir"])]
+    all_sites: bool,
     #[command(flatten)]
     cluster: EndpointArgs,
     #[command(flatten)]
@@ -39,6 +44,10 @@ pub(crate) struct StatusArgs {
 
 impl StatusArgs {
     pub(crate) fn run(self) -> Result<ProcessExit> {
+        if self.all_sites {
+            return all_sites::run(&self.cluster, self.json);
+        }
+
         let report = if self.cluster.is_local()? {
             // Not the other members: their view would hide that this one is down. A failed service explains more than
             // the socket error does.
