@@ -20,7 +20,7 @@ const ALLOWED_FILES: [&str; 6] = [
     // These work on descriptors, so that root follows no planted link.
     "server/common/pki/src/safe_path.rs",
     "server/common/pki/src/secret_files/mod.rs",
-    "server/cli/commands/src/keys/export/follow/folder.rs",
+    "server/cli/commands/src/keys/export/follow/dir.rs",
     // Measures the latency of a sync on a file that it then removes.
     "server/cli/commands/src/doctor/host.rs",
 ];

@@ -109,6 +109,11 @@ impl Dir {
         )?)
     }
 
+    /// Moves an entry, and replaces a file of the new name. It is durable only after a [`Self::sync`] of both directories.
+    pub(super) fn move_entry(&self, name: &[u8], to: &Self, to_name: &[u8]) -> io::Result<()> {
+        Ok(rustix::fs::renameat(&self.0, name, &to.0, to_name)?)
+    }
+
     /// Returns the metadata of an entry itself, even of a link; `None` if it does not exist.
     pub(super) fn metadata(&self, name: &[u8]) -> io::Result<Option<Metadata>> {
         match self.join(name).symlink_metadata() {

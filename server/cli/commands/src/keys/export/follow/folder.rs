@@ -247,7 +247,7 @@ impl Folder {
             self.access.set_on_dir(&dir.0)?;
         }
         if found.is_none() {
-            self.parent.0.sync_all()?;
+            self.parent.sync(&[b""])?;
         }
 
         discard_incoming(&dir)?;

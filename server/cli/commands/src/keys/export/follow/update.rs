@@ -121,5 +121,5 @@ fn rename(folder: &Dir, from: &[u8], path: &[u8], access: Access) -> io::Result<
     if dir.metadata(name)?.is_some_and(|found| found.is_dir()) {
         dir.remove(name)?;
     }
-    Ok(rustix::fs::renameat(&folder.0, from, &dir.0, name)?)
+    folder.move_entry(from, &dir, name)
 }

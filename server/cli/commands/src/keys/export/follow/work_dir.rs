@@ -126,10 +126,11 @@ impl WorkDir {
             self.dir.create_file(EXEC_DUE)?;
         }
 
-        let (temporary, file) = self.write(update)?;
-        file.sync_all()?;
-        rustix::fs::renameat(&self.dir.0, &temporary.name, &self.dir.0, UPDATE)?;
-        self.dir.0.sync_all()
+        let (temporary, _) = self.write(update)?;
+        let (dir, name) = temporary.location();
+        dir.sync(&[name])?;
+        dir.move_entry(name, dir, UPDATE)?;
+        dir.sync(&[b""])
     }
 
     /// Returns the update that has begun and not ended.
