@@ -20,10 +20,11 @@ const LARGE_KEYS: u64 = 100;
 /// A series of small deletions ends after one interval without any, or after this many intervals.
 const INTERVAL: Duration = Duration::from_secs(2);
 const INTERVALS_MAX: u32 = 30;
-/// Time for which a sum waits for the other members. Their series end at most about one interval later.
-const SUM_WAIT: Duration = Duration::from_secs(4);
-/// Age at which a sum is discarded, because its members must have stopped, in milliseconds.
-const SUM_AGE_MAX_MS: u64 = 30_000;
+/// Number of intervals without shrinkage after which the series of all members have ended, and the longest wait for that.
+const QUIET_INTERVALS: u32 = 3;
+const SUM_INTERVALS_MAX: u32 = 10;
+/// Age at which a sum is discarded, because its first member must have stopped, in milliseconds.
+const SUM_AGE_MAX_MS: u64 = 60_000;
 /// Maximum number of users with a sum, so that the record fits into its limit.
 const SUMS_MAX: usize = 32;
 
@@ -158,7 +159,7 @@ impl MemberHandle {
             return Ok((!is_added).then(|| part.clone()));
         }
 
-        tokio::time::sleep(SUM_WAIT).await;
+        self.wait_for_other_series().await;
         let mut taken = None;
         let take = |sums: &mut Option<Sums>| {
             let users = &mut sums.get_or_insert_default().users;
@@ -166,6 +167,25 @@ impl MemberHandle {
         };
         SUMS.update(self, take).await?;
         Ok(taken)
+    }
+
+    /// Waits until the other members' series have ended too. Each notices the end of the shrinkage at its own intervals.
+    async fn wait_for_other_series(&self) {
+        // This member's series has ended with such an interval.
+        let mut quiet_intervals = 1;
+        for _ in 0..SUM_INTERVALS_MAX {
+            let keys = self.status().keys;
+            tokio::time::sleep(INTERVAL).await;
+
+            quiet_intervals = if self.status().keys < keys {
+                0
+            } else {
+                quiet_intervals + 1
+            };
+            if quiet_intervals == QUIET_INTERVALS {
+                break;
+            }
+        }
     }
 
     async fn audit_deletion(self, sum: Sum) {
