@@ -22,7 +22,7 @@ use serde::Serialize;
 use super::plan::{PlanArgs, apply, counts, exclude_flags, request_plan, total, undo_advice};
 use crate::backup::browse::{PointArgs, View};
 use crate::client::{AdminClient, ClientError};
-use crate::output::escape::{escape_for_terminal, shell_key};
+use crate::output::escape::escape_for_terminal;
 
 const AFTER_HELP: &str = "\
 With --at or --revision, reads the keys from the store's history, or from the backups if that point
@@ -119,9 +119,8 @@ impl RollbackArgs {
             .as_ref()
             .context("the member reports no source")?;
         let revision = past.revision;
-        let undone = request
-            .undo_until
-            .map(|last| entry(&client, self.key(), last))
+        let undone = (self.undo.first().zip(self.undo.last()))
+            .map(|(first, last)| entry(&client, self.key(), first.first, last.last))
             .transpose()?;
         if let Some(undone) = &undone {
             self.check_later_changes(&request, &plan, &undone.entry.author)?;
@@ -196,7 +195,7 @@ impl RollbackArgs {
         view: &mut Option<View<'a>>,
     ) -> Result<KeySource> {
         if let Some(RevisionRange { first, .. }) = self.undo.first() {
-            self.check_undo(client, first - 1)?;
+            check_undo(client, first - 1)?;
             return Ok(KeySource::Revision(first - 1));
         }
 
@@ -233,43 +232,6 @@ impl RollbackArgs {
         ensure!(self.plan.dry_run, "nothing was rolled back: {problem}");
         eprintln!("note: {problem}");
         Ok(())
-    }
-
-    /// Fails if the history no longer has the state before an undo, and names the command that reads it from the backups.
-    fn check_undo(&self, client: &AdminClient, before: i64) -> Result<()> {
-        let query = RevisionQuery {
-            revision: Some(before),
-            unix_s: None,
-        };
-        // The plan reports any other error.
-        let Err(ClientError::Rejected {
-            code: ErrorCode::Compacted,
-            ..
-        }) = client.call(endpoints::FindRevision, &query)
-        else {
-            return Ok(());
-        };
-
-        let reason = "the history no longer has these changes, because it has been compacted";
-        require_backups(client, reason)?;
-
-        let prefix = self.key();
-        // Deleting keys requires a prefix.
-        let mode = if prefix.is_empty() {
-            "--overwrite"
-        } else {
-            "--prune"
-        };
-        let arguments = format!(
-            "keys rollback --prefix {} --revision {before} {mode}{}",
-            shell_key(prefix),
-            exclude_flags(&self.plan.excluded())
-        );
-        let command = self.point.cluster.connection_flags()?.command(&arguments);
-        bail!(
-            "{reason}\nThis command takes the keys from the backups instead. It also rolls back all later changes with \
-             that prefix, so check its preview:\n  {command}"
-        )
     }
 
     /// Rejects an undo of `author`'s changes that would also undo later ones.
@@ -397,11 +359,31 @@ fn require_backups(client: &AdminClient, reason: &str) -> Result<()> {
     Ok(())
 }
 
-/// Requests the entry that ends at a revision.
-fn entry(client: &AdminClient, prefix: &[u8], revision: i64) -> Result<ChangeDetail> {
+/// Says what to do if neither the history nor backups that this user may read have the revision `before` an undo.
+fn check_undo(client: &AdminClient, before: i64) -> Result<()> {
+    let query = RevisionQuery {
+        revision: Some(before),
+        unix_s: None,
+    };
+    match client.call(endpoints::FindRevision, &query) {
+        Err(ClientError::Rejected {
+            code: ErrorCode::Compacted,
+            ..
+        }) => require_backups(
+            client,
+            "the history no longer has these changes, because it has been compacted",
+        ),
+        // The plan reports any other error.
+        _ => Ok(()),
+    }
+}
+
+/// Requests what one user has changed from the revision `first` to `last`.
+fn entry(client: &AdminClient, prefix: &[u8], first: i64, last: i64) -> Result<ChangeDetail> {
     let query = ChangeQuery {
         prefix64: Some(base64::encode_url(prefix)),
-        revision,
+        revision: last,
+        revisions: Some(RevisionRange { first, last }.to_string()),
         ..ChangeQuery::default()
     };
     Ok(client.call(endpoints::GetChange, &query)?)

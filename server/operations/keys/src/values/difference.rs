@@ -47,7 +47,7 @@ pub(crate) fn key_diff(
     let decoded = match (before, after) {
         _ if is_masked => None,
         (before, Some(after)) => structured::describe_change(before, after),
-        (before, None) => before.and_then(structured::describe),
+        (before, None) => before.and_then(structured::describe_whole),
     };
 
     let (hunks, is_shortened) = match before.zip(after) {

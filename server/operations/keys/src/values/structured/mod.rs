@@ -10,7 +10,7 @@ mod schema;
 mod summary;
 mod yaml;
 
-pub(crate) use summary::{describe, describe_change, is_kubernetes_object};
+pub(crate) use summary::{describe, describe_change, describe_whole, is_kubernetes_object};
 
 /// Maximum size of the output, in bytes.
 const TEXT_BYTES_MAX: usize = 256 * 1024;

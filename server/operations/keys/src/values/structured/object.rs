@@ -151,6 +151,17 @@ impl<'a> Object<'a> {
         (matches!(root, Value::Protobuf(_)) || !object.uid().is_empty()).then_some(object)
     }
 
+    /// Returns its kind and name, such as `Widget shop/web`.
+    pub(super) fn title(&self) -> String {
+        let namespace = self.metadata.text((3, "namespace"));
+        let slash = if namespace.is_empty() { "" } else { "/" };
+        format!(
+            "{} {namespace}{slash}{}",
+            self.kind,
+            self.metadata.text((1, "name"))
+        )
+    }
+
     pub(crate) fn uid(&self) -> String {
         self.metadata.text((5, "uid"))
     }

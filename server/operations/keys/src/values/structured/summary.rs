@@ -37,7 +37,15 @@ pub(crate) fn describe(head: &[u8]) -> Option<String> {
     kubernetes::title(head.strip_prefix(kubernetes::MAGIC)?)
 }
 
-/// Like [`describe`], but names the fields that differ from `before`, if there is such a version. Takes full values.
+/// Like [`describe`], for a full value, which may also be a custom resource.
+pub(crate) fn describe_whole(value: &[u8]) -> Option<String> {
+    describe(value).or_else(|| {
+        let is_small = value.len() <= COMPARED_BYTES_MAX;
+        Some(is_small.then(|| Object::read(value))??.title())
+    })
+}
+
+/// Like [`describe_whole`], but names the fields that differ from `before`, if there is such a version. Takes full values.
 pub(crate) fn describe_change(before: Option<&[u8]>, after: &[u8]) -> Option<String> {
     let decode = |value: &[u8]| {
         if value.len() > COMPARED_BYTES_MAX || !is_kubernetes_object(value) {
@@ -62,7 +70,7 @@ pub(crate) fn describe_change(before: Option<&[u8]>, after: &[u8]) -> Option<Str
         compare("", Some(&before), Some(&after), &mut fields);
     }
     if fields.is_empty() {
-        return describe(after);
+        return describe_whole(after);
     }
 
     if fields.len() > FIELDS_MAX {
