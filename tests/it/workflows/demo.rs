@@ -123,6 +123,16 @@ fn serves_sample_data_and_cleans_up() {
     let output = text(&output.expect("the shell starts"));
     assert!(output.contains("/config/log-level\ninfo"), "{output}");
 
+    let example = demo.wait_log(|line| line.contains(" keys history "));
+    let output = Command::new("sh").args(["-c", &example]).output();
+    let output = text(&output.expect("the shell starts"));
+    assert!(
+        output.contains("created") && output.contains("09:00-18:00"),
+        "{output}"
+    );
+    let first = run_cli(&members[0], &["get", "/config/opening-hours", "--rev=2"]);
+    assert!(text(&first).contains("compacted"), "{first:?}");
+
     until(|| {
         let keys = text(&run_cli(&members[2], &["get", "--prefix", "/services/"]));
         if keys.contains("/services/till/till-4") && keys.contains("/services/gateway/") {

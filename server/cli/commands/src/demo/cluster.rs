@@ -269,6 +269,13 @@ pub(super) async fn set_up_backups(data_dir: &Path) -> Result<()> {
     run(command, "").await.map(drop)
 }
 
+/// Runs a command on the member in `data_dir`.
+pub(super) async fn run_command(data_dir: &Path, arguments: &[&str]) -> Result<()> {
+    let mut command = kvorum()?;
+    command.args(arguments).arg("--data-dir").arg(data_dir);
+    run(command, "").await.map(drop)
+}
+
 /// Passes the token on standard input, because other users can read command lines.
 async fn join(token: &str, flags: &[OsString]) -> Result<String> {
     let mut command = kvorum()?;

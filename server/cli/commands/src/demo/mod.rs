@@ -23,6 +23,7 @@ use kvorum_core::auth::{ROOT_ROLE, ROOT_USER};
 use kvorum_ctl::Signals;
 use kvorum_daemon::welcome;
 use kvorum_types::shell_quote;
+use sample_data::OPENING_HOURS;
 use site::Service;
 use tokio::signal::unix::{SignalKind, signal};
 use traffic::Application;
@@ -96,10 +97,18 @@ async fn serve(cluster: &mut Cluster, published_port: Option<u16>) -> Result<()>
 
     let mut applications = Vec::new();
     for (service, data_dir) in Service::RUNNING.into_iter().zip(data_dirs.iter().cycle()) {
-        let application = Application::create(data_dir, service)?;
-        let written = application.write_initial_data().await;
+        applications.push(Application::create(data_dir, service)?);
+    }
+
+    cluster::set_up_backups(first)
+        .await
+        .context("failed to set up backups")?;
+    write_compacted_past(first, &applications)
+        .await
+        .context("failed to back up the sample data")?;
+    for application in &applications {
+        let written = application.write(Service::initial_data).await;
         written.context("failed to write the sample data")?;
-        applications.push(application);
     }
 
     // A member forgets who is gone when it restarts, so this is not the one that the user can crash.
@@ -109,9 +118,6 @@ async fn serve(cluster: &mut Cluster, published_port: Option<u16>) -> Result<()>
         .await
         .context("failed to watch the sample data")?;
 
-    cluster::set_up_backups(first)
-        .await
-        .context("failed to set up backups")?;
     dismiss_advice(first)?;
 
     let password = create_administrator(first).context("failed to create the user root")?;
@@ -126,6 +132,9 @@ Open the console and sign in:
 
 Read the sample data from {terminal}:
   {program} get --prefix /config/ --data-dir {data_dir}
+
+Show changes that only the backups still have:
+  {program} keys history {OPENING_HOURS} --data-dir {data_dir}
 
 Check the cluster status:
   {program} status --data-dir {data_dir}
@@ -148,6 +157,18 @@ The demo is running. Press Enter to crash a member. Press Ctrl-C to stop the dem
         result = transfer => result,
         result = crash_on_enter(cluster) => result,
     }
+}
+
+/// Writes the earliest changes, and compacts the history, so that only the backups have them.
+async fn write_compacted_past(data_dir: &Path, applications: &[Application]) -> Result<()> {
+    cluster::run_command(data_dir, &["backup", "now"]).await?;
+    let mut revision = 0;
+    for application in applications {
+        revision = revision.max(application.write(Service::compacted_data).await?);
+    }
+
+    cluster::run_command(data_dir, &["backup", "now"]).await?;
+    cluster::run_command(data_dir, &["compaction", &revision.to_string()]).await
 }
 
 /// Crashes a member or starts it again whenever the user presses Enter. Returns only on an error.

@@ -21,13 +21,21 @@ const DEPARTMENTS: [&str; 6] = [
     "produce",
 ];
 
+/// The key whose first changes only the backups have.
+pub(super) const OPENING_HOURS: &str = "/config/opening-hours";
+const EARLIER_OPENING_HOURS: [&str; 3] = [
+    "monday-friday: 09:00-18:00\nsaturday: 09:00-13:00\nsunday: closed\n",
+    "monday-friday: 08:00-18:00\nsaturday: 09:00-13:00\nsunday: closed\n",
+    "monday-friday: 08:00-20:00\nsaturday: 09:00-13:00\nsunday: closed\n",
+];
+
 /// Configuration in the order in which it was written. A repeated key has a history.
 #[rustfmt::skip]
 const CONFIGURATION: [(&str, &str); 16] = [
     ("/config/checkout", r#"{"currency":"EUR","payment":{"timeout_s":30,"retries":1},"receipt":"paper"}"#),
     ("/config/database", r#"{"host":"db.example.com","port":5432,"pool_size":10}"#),
     ("/config/log-level", "debug"),
-    ("/config/opening-hours", "monday-friday: 08:00-20:00\nsaturday: 09:00-18:00\nsunday: closed\n"),
+    (OPENING_HOURS, "monday-friday: 08:00-20:00\nsaturday: 09:00-18:00\nsunday: closed\n"),
     ("/config/tax-rates", r#"{"standard":19,"reduced":7}"#),
     ("/flags/loyalty-points", r#"{"enabled":true}"#),
     ("/flags/paperless-receipts", r#"{"enabled":false}"#),
@@ -49,6 +57,12 @@ pub(super) const BAD_DEPLOYMENT: [(&str, Option<&str>); 3] = [
     ("/config/new-basket", Some("on")),
     ("/config/tax-rates", None),
 ];
+
+/// Returns the versions of the opening hours before the [`configuration`], oldest first.
+pub(super) fn earlier_opening_hours() -> impl Iterator<Item = Entry> {
+    let entry = |value: &str| (OPENING_HOURS.to_owned(), value.to_owned());
+    EARLIER_OPENING_HOURS.into_iter().map(entry)
+}
 
 /// Returns the versions of the configuration, oldest first.
 pub(super) fn configuration() -> impl Iterator<Item = Entry> {

@@ -100,6 +100,12 @@ impl Service {
         watched
     }
 
+    /// Returns the transactions that it writes first, and that only the backups keep.
+    pub(super) fn compacted_data(self) -> Vec<Vec<Entry>> {
+        let versions = sample_data::earlier_opening_hours().filter(|_| self == Self::Rollout);
+        versions.map(|one| vec![one]).collect()
+    }
+
     /// Returns the keys that it writes before the simulation starts, in transactions.
     pub(super) fn initial_data(self) -> Vec<Vec<Entry>> {
         let entries: Vec<_> = match self {

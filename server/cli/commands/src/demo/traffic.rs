@@ -58,10 +58,11 @@ impl Application {
         Ok(Self { service, options })
     }
 
-    /// Writes the keys with which the store starts.
-    pub(super) async fn write_initial_data(&self) -> Result<()> {
+    /// Writes the service's transactions of sample data. Returns the revision of the last one, or 0 if it has none.
+    pub(super) async fn write(&self, data: fn(Service) -> Vec<Vec<Entry>>) -> Result<i64> {
         let client = self.connect().await?;
-        for entries in self.service.initial_data() {
+        let mut revision = 0;
+        for entries in data(self.service) {
             let operation = |entry| RequestOp {
                 request: Some(Request::RequestPut(put(entry, 0))),
             };
@@ -69,9 +70,10 @@ impl Application {
                 success: entries.into_iter().map(operation).collect(),
                 ..TxnRequest::default()
             };
-            client.kv().txn(transaction).await?;
+            let response = client.kv().txn(transaction).await?.into_inner();
+            revision = response.header.map_or(revision, |header| header.revision);
         }
-        Ok(())
+        Ok(revision)
     }
 
     /// Opens the service's watches, and disconnects once the member has created one.
