@@ -78,7 +78,7 @@ await check("undoes the bad deployment from the Overview", async () => {
   await page.locator("ins").getByText("db.staging.example.com").waitFor();
   await click(button("Roll back to before this…"));
   await dialog.getByText("line 247: timeout: 30ms → 30s").waitFor();
-  await click(button("Roll back 4 keys"));
+  await click(button("Roll back 4 keys, deleting 1"));
   await dialog.getByText("Done: 2 overwritten, 1 created, 1 deleted.").waitFor();
 
   expect(exported("/config/") === good, "the folder differs from its earlier state");
@@ -91,14 +91,14 @@ await check("rolls back the rollback, unless a key changes after the preview", a
   await entries.getByRole("link", { name: /ada/ }).click();
   await page.getByRole("heading", { name: "ada changed 4 keys" }).waitFor();
   await button("Roll back to before this…").click();
-  await button("Roll back 4 keys").waitFor();
+  await button("Roll back 4 keys, deleting 1").waitFor();
   kvorum("put", "/config/tax-rates", '{"standard":19,"reduced":7}');
-  await button("Roll back 4 keys").click();
+  await button("Roll back 4 keys, deleting 1").click();
   await dialog.getByText(/tax-rates" changed after the preview, so nothing was written/).waitFor();
   expect(exported("/config/") === good, "a key was written");
 
   await button("Preview again").click();
-  await button("Roll back 4 keys").click();
+  await button("Roll back 4 keys, deleting 1").click();
   await button("Close").click();
   expect(exported("/config/") === bad, "the rollback was not undone");
 });
@@ -116,7 +116,7 @@ await check("sets a heartbeat aside, and undoes only the keys of an entry", asyn
     await button("Roll back to before this…").click();
     await dialog.getByRole("row", { name: /database Overwrite .* a later change by ada/ }).waitFor();
     await capture("roll-back");
-    await button("Roll back 4 keys").click();
+    await button("Roll back 4 keys, deleting 1").click();
     await button("Close").click();
 
     await page.getByRole("link", { name: "Changes", exact: true }).click();
@@ -161,6 +161,48 @@ await check("filters by user", async () => {
   await entries.getByRole("link", { name: /rollout/ }).first().waitFor();
 });
 
+await check("continues in the backups, and starts at a time", async () => {
+  await entries.getByRole("link", { name: /opening-hours.*1 added/ }).click();
+  await page.locator("ins").getByText("saturday: 09:00-13:00").waitFor();
+  await capture("backups");
+
+  await button("Go to time…").click();
+  await field("Time").fill("2020-01-01 00:00");
+  await button("Show changes").click();
+  await entries.getByRole("link").first().waitFor({ state: "detached" });
+  await button("Go to latest").click();
+  await entries.getByRole("link").first().waitFor();
+});
+
+await check("shows a Kubernetes object with its manager, and brings back its namespace", async () => {
+  const put = (path, kind, metadata, spec) =>
+    kvorum("put", `/registry/${path}`, JSON.stringify({ apiVersion: "v1", kind, metadata: { ...metadata, uid: path }, spec }));
+  const managed = (manager) => ({ managedFields: [{ manager, time: "2100-01-01T00:00:00Z" }] });
+  put("namespaces/shop", "Namespace", {});
+  put("z.io/widgets/shop/web", "Widget", managed("helm"), { size: 1 });
+
+  await page.goto(`${base}/keys?prefix=/registry/z.io/widgets/shop/&key=/registry/z.io/widgets/shop/web`);
+  await button("More actions for this key").waitFor();
+  expect((await page.getByRole("link", { name: "Edit", exact: true }).count()) === 0, "an object can be edited");
+
+  await page.goto(`${base}/keys/changes?prefix=/registry/`);
+  await entries.getByRole("link", { name: /Widget shop\/web.*helm/ }).click();
+  await page.locator("ins").getByText("managedFields: …").waitFor();
+  await field("Show managedFields").check();
+  await page.locator("ins").getByText("manager: helm").waitFor();
+
+  put("namespaces/shop", "Namespace", { deletionTimestamp: "2026-12-01T14:05:00Z" });
+  kvorum("del", "/registry/z.io/widgets/shop/web");
+  kvorum("del", "/registry/namespaces/shop");
+  await entries.getByRole("link", { name: /Namespace shop.*deleted/ }).click();
+  await button("Bring back namespace…").click();
+  await dialog.getByText("The data of volumes does not return").waitFor();
+  await capture("namespace");
+  await button("Recreate 2 keys").click();
+  await button("Close").click();
+  expect(!exported("/registry/").includes("deletionTimestamp"), "the namespace is terminating");
+});
+
 await check("duplicates a folder and renames a key", async () => {
   await page.goto(`${base}/keys?prefix=/routes/`);
   await chooseFromMenu(page, "More actions", "Duplicate folder…");
@@ -175,6 +217,7 @@ await check("duplicates a folder and renames a key", async () => {
   await field("New name").fill("/staging/api.example.org");
   await button("Preview").click();
   await button("Rename 1 key").click();
+  await dialog.getByText("Done: 1 renamed.").waitFor();
   await button("Close").click();
   const expected = exported("/routes/").replaceAll("/routes/", "/staging/").replace("api.example.com", "api.example.org");
   expect(exported("/staging/") === expected, exported("/staging/"));

@@ -235,7 +235,7 @@ await check("the buttons of a rollback are on a phone's screen", async () => {
   await page.setViewportSize({ width: 375, height: 600 });
   await page.goto(`${base}/keys?prefix=/phone/&rev=${revision}`);
 
-  for (const name of ["Roll back to this…", "Roll back 12 keys"]) {
+  for (const name of ["Roll back to this…", "Roll back 12 keys, deleting 12"]) {
     const { x, y, width, height } = await button(name).boundingBox();
     await capture(`phone-${name.replace(/\W+/g, "-")}`);
     const isOnTop = await button(name).evaluate((shown, at) => shown.contains(document.elementFromPoint(...at)), [x + width - 8, y + height - 4]);

@@ -79,7 +79,7 @@ async function tour(page, { link, password }, demo) {
   await page.getByRole("heading", { name: "deploy changed 4 keys" }).waitFor();
   await capture(page, "images/changes.png");
   await button("Roll back to before this…").click();
-  await button("Roll back 4 keys").click();
+  await button("Roll back 4 keys, deleting 1").click();
   await button("Close").click();
 
   await open("/keys?prefix=/config/&key=/config/checkout");

@@ -1,5 +1,7 @@
 //! URL of the Changes page.
 
+use kvorum_admin_api::changes::RevisionRange;
+
 use crate::keys_url::{bytes_param, escape, push_bytes_param};
 use crate::query::Query;
 
@@ -12,8 +14,10 @@ pub struct ChangesUrl {
     pub prefix: Vec<u8>,
     /// Name of the only user whose changes are listed.
     pub author: Option<String>,
-    /// Last revision of the selected entry.
-    pub entry: Option<i64>,
+    /// Time at which the list begins, in Unix milliseconds. Without one, it is live.
+    pub until_unix_ms: Option<i64>,
+    /// Revisions of the selected entry; empty if there is none.
+    pub entry: Vec<RevisionRange>,
     /// Revision for which the page opens the preview of a rollback.
     pub roll_back_to: Option<i64>,
 }
@@ -29,18 +33,16 @@ impl ChangesUrl {
 
     /// Parses the query. Invalid parameters are ignored.
     pub fn parse(query: &Query) -> Self {
-        let revision = |name| {
-            query
-                .get(name)?
-                .parse()
-                .ok()
-                .filter(|revision| *revision > 0)
-        };
+        let entry = query
+            .get("entry")
+            .map(|text| RevisionRange::parse_list(&text));
+        let number = |name| query.get(name)?.parse().ok().filter(|number| *number > 0);
         Self {
             prefix: bytes_param(|name| query.get(name), "prefix").unwrap_or_default(),
             author: query.get("user").filter(|name| !name.is_empty()),
-            entry: revision("entry"),
-            roll_back_to: revision("rollback"),
+            until_unix_ms: number("until"),
+            entry: entry.and_then(Result::ok).unwrap_or_default(),
+            roll_back_to: number("rollback"),
         }
     }
 
@@ -53,7 +55,10 @@ impl ChangesUrl {
                 .as_deref()
                 .map(|name| format!("user={}", escape(name))),
         );
-        query.extend(self.entry.map(|revision| format!("entry={revision}")));
+        query.extend(self.until_unix_ms.map(|unix_ms| format!("until={unix_ms}")));
+        if !self.entry.is_empty() {
+            query.push(format!("entry={}", RevisionRange::format_list(&self.entry)));
+        }
         query.extend(
             self.roll_back_to
                 .map(|revision| format!("rollback={revision}")),
@@ -66,9 +71,15 @@ impl ChangesUrl {
         }
     }
 
-    /// Returns the same list with another entry selected, or none.
+    /// Returns the same list without a selected entry.
     #[must_use]
-    pub fn select(&self, entry: Option<i64>) -> Self {
+    pub fn unselected(&self) -> Self {
+        self.select(Vec::new())
+    }
+
+    /// Returns the same list, in which the entry with these revisions is selected.
+    #[must_use]
+    pub fn select(&self, entry: Vec<RevisionRange>) -> Self {
         Self {
             entry,
             roll_back_to: None,
@@ -86,7 +97,8 @@ mod tests {
         for prefix in [&b""[..], b"a b&c/", b"\xff"] {
             let url = ChangesUrl {
                 author: Some("lease expired".to_owned()),
-                entry: Some(7),
+                until_unix_ms: Some(1_800_000_000_000),
+                entry: RevisionRange::parse_list("4,6-7").expect("valid"),
                 roll_back_to: Some(3),
                 ..ChangesUrl::under(prefix)
             };

@@ -1,10 +1,12 @@
 //! Side panel for the selected key: metadata, value and history.
 
-use kvorum_admin_api::{KeyDetail, KeySummary, LeaseId, format};
+use kvorum_admin_api::kubernetes::ObjectKey;
+use kvorum_admin_api::{KUBERNETES_PREFIX, KeyDetail, KeySummary, LeaseId, format};
 use kvorum_ui_logic::async_value::AsyncValue;
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::icons::IconName;
 use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::pages::keys::kubernetes::is_object;
 use kvorum_ui_logic::text::bytes::{self, is_kubernetes_key};
 use leptos::prelude::*;
 
@@ -117,7 +119,7 @@ pub(super) fn KeyPanel() -> impl IntoView {
     }
 }
 
-/// Edit and Delete buttons, shown for the latest version to users who may write the key.
+/// Edit and Delete buttons, shown for the latest version to users who may write the key. Only kubectl edits an object.
 #[component]
 fn Actions(view: RwSignal<FetchedKey>) -> impl IntoView {
     let context: KeysContext = expect_context();
@@ -135,10 +137,12 @@ fn Actions(view: RwSignal<FetchedKey>) -> impl IntoView {
     });
 
     let has_full_value = Memo::new(move |_| view.with(has_full_value));
+    let is_editable = Memo::new(move |_| {
+        view.with(|view| !matches!(&view.value, Some(Some(view)) if is_object(view)))
+    });
     let edit = move || {
         let href = || context.url.with(|url| url.editing().href());
-        has_full_value
-            .get()
+        (has_full_value.get() && is_editable.get())
             .then(|| view! { <a href=href() class="button" data-noscroll="">"Edit"</a> })
     };
 
@@ -156,13 +160,26 @@ fn Actions(view: RwSignal<FetchedKey>) -> impl IntoView {
         }
     };
 
+    let deleted_namespace = Memo::new(move |_| {
+        let is_missing = view.with(|view| matches!(view.value, Some(None)));
+        let key = context
+            .url
+            .with(|url| url.key.clone().filter(|_| url.key_revision().is_none()))?;
+        let name = ObjectKey::namespace_at(&key)
+            .filter(|_| is_missing && auth.can_change_folder(KUBERNETES_PREFIX));
+        name.map(str::to_owned)
+    });
+
     view! {
+        {move || deleted_namespace.get().map(|name| dialog.namespace_button(name, None))}
         <Show when=move || latest.with(Option::is_some)>
             {edit}
             <Menu label="More actions for this key">
-                <button on:click=move |_| copy(true)>"Rename…"</button>
-                <button on:click=move |_| copy(false)>"Duplicate…"</button>
-                <UploadButton latest/>
+                <Show when=move || is_editable.get()>
+                    <button on:click=move |_| copy(true)>"Rename…"</button>
+                    <button on:click=move |_| copy(false)>"Duplicate…"</button>
+                    <UploadButton latest/>
+                </Show>
                 <button class="destructive" on:click=delete>"Delete"</button>
             </Menu>
         </Show>

@@ -79,6 +79,7 @@ pub(crate) async fn changes(url: &ChangesUrl, before: Option<i64>) -> Result<Cha
         author: url.author.clone(),
         only_readable: true,
         before,
+        until_unix_ms: url.until_unix_ms.filter(|_| before.is_none()),
         ..ChangesQuery::default()
     };
     api::call(endpoints::ListChanges, &query).await

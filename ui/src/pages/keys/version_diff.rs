@@ -5,6 +5,7 @@ use kvorum_admin_api::{ErrorCode, format};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::keys_url::KeysUrl;
 use kvorum_ui_logic::pages::keys::editor::version::Version;
+use kvorum_ui_logic::pages::keys::kubernetes::fold_managed_fields;
 use kvorum_ui_logic::pages::keys::selected_key::Reveal;
 use kvorum_ui_logic::text::value_text;
 use leptos::prelude::*;
@@ -122,7 +123,33 @@ pub(super) fn ValueDiff(before: Version, after: Version, label: &'static str) ->
         .filter(|(before, after)| before != after)
         .unwrap_or_else(|| value_text::comparable(&before.value, &after.value));
 
-    view! { <Diff before after label/> }
+    let folded = [&before, &after].map(|yaml| fold_managed_fields(yaml));
+    let [before_folded, after_folded] = match folded {
+        [None, None] => return view! { <Diff before after label/> }.into_any(),
+        [old, new] => [
+            old.unwrap_or_else(|| before.clone()),
+            new.unwrap_or_else(|| after.clone()),
+        ],
+    };
+
+    // They start unfolded if they are all that has changed.
+    let is_shown = RwSignal::new(before_folded == after_folded);
+    let diff = move || {
+        let (before, after) = if is_shown.get() {
+            (&before, &after)
+        } else {
+            (&before_folded, &after_folded)
+        };
+        view! { <Diff before=before.clone() after=after.clone() label/> }
+    };
+    view! {
+        {diff}
+        <label class="managed-fields muted small">
+            <input type="checkbox" prop:checked=is_shown on:change=move |event| is_shown.set(event_target_checked(&event))/>
+            "Show managedFields"
+        </label>
+    }
+    .into_any()
 }
 
 /// Diffs the two versions in a response, which may be masked or cut off.

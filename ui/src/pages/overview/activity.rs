@@ -91,7 +91,7 @@ async fn fetch_highlights(known: Option<ChangeList>) -> Result<ChangeList, ApiEr
 }
 
 fn change_row(entry: &ChangeEntry) -> AnyView {
-    let url = ChangesUrl::under(&entry.folder.bytes()).select(Some(entry.last_revision));
+    let url = ChangesUrl::under(&entry.folder.bytes()).select(entry.revisions());
     let is_deletion = entry.deleted == entry.key_count();
 
     view! {

@@ -1,11 +1,14 @@
 //! Texts and selections of the Changes page, and of the Overview's list of changes.
 
-use kvorum_admin_api::changes::{ChangeEntry, ChangeList, common_folder};
+use kvorum_admin_api::changes::{ChangeEntry, ChangeList, RevisionRange, common_folder};
 use kvorum_admin_api::format;
 
 use crate::keys_url::KeysUrl;
 use crate::sort::{sort_by, sort_by_key};
 use crate::text::bytes;
+
+/// Number of keys up to which the selection follows an entry that grows.
+const FOLLOWED_KEYS_MAX: u64 = 50;
 
 /// Returns the folder whose name the keys under `prefix` are shown without.
 pub fn parent(prefix: &[u8]) -> &[u8] {
@@ -28,9 +31,53 @@ pub fn title(entry: &ChangeEntry) -> String {
         (Some((_, verb)), None) => verb,
         _ => "changed",
     };
+    if entry.object.is_some() {
+        return format!("{} {verb}", entry.describe_keys(b"", bytes::escaped));
+    }
+
     let more = if entry.is_partial { "at least " } else { "" };
     let keys = format::plural(entry.key_count(), "key", "keys");
     format!("{} {verb} {more}{keys}", entry.author)
+}
+
+/// Returns the revisions of the row that a selection stands for: the one that ends with it, or else the one into which it
+/// has grown, as a deployment in progress does. Without such a row, the selection stays as it is.
+pub fn follow_selection(
+    selected: Vec<RevisionRange>,
+    entries: &[ChangeEntry],
+) -> Vec<RevisionRange> {
+    let Some((first, last)) = selected.first().zip(selected.last()) else {
+        return selected;
+    };
+
+    let same = entries
+        .iter()
+        .find(|entry| entry.last_revision == last.last);
+    let grown = entries.iter().find(|entry| {
+        entry.first_revision == first.first
+            && entry.last_revision > last.last
+            && entry.key_count() <= FOLLOWED_KEYS_MAX
+    });
+    same.or(grown).map_or(selected, ChangeEntry::revisions)
+}
+
+/// Continues a new first page with the older entries of the `known` list, so that the backups are not searched again.
+/// Returns `false` if the page does not reach the backups, or the two would not fit together exactly.
+pub fn keep_searched(page: &mut ChangeList, known: ChangeList) -> bool {
+    let Some(next) = page.next.filter(|_| page.past.is_in_backups) else {
+        return false;
+    };
+    let is_split = |entry: &ChangeEntry| entry.first_revision < next && next <= entry.last_revision;
+    let is_connected = (known.next.unwrap_or(0)..=known.revision + 1).contains(&next);
+    if !is_connected || known.entries.iter().any(is_split) {
+        return false;
+    }
+
+    let older = known.entries.into_iter();
+    page.entries
+        .extend(older.filter(|entry| entry.last_revision < next));
+    (page.next, page.past) = (known.next, known.past);
+    true
 }
 
 /// Returns up to `limit` entries, newest first. Each user's latest one takes precedence, so that a busy user hides no other.
@@ -124,6 +171,41 @@ mod tests {
             is_partial: false,
             object: None,
         }
+    }
+
+    #[test]
+    fn selection_is_always_a_whole_row() {
+        let row = ChangeEntry {
+            first_revision: 5,
+            ..entry("ada", 9, &["a"])
+        };
+        for (selected, followed) in [("9", "5-9"), ("5-7", "5-9"), ("2-3", "2-3")] {
+            let selected = RevisionRange::parse_list(selected).expect("valid");
+            let revisions = follow_selection(selected, std::slice::from_ref(&row));
+            assert_eq!(RevisionRange::format_list(&revisions), followed);
+        }
+    }
+
+    #[test]
+    fn live_update_keeps_the_entries_of_the_backups_unless_it_would_hide_changes() {
+        let list = |revisions: &[i64], next| {
+            let mut list = ChangeList {
+                revision: revisions[0],
+                entries: Vec::from_iter(revisions.iter().map(|at| entry("ada", *at, &["a"]))),
+                next: Some(next),
+                ..ChangeList::default()
+            };
+            list.past.is_in_backups = true;
+            list
+        };
+        let known = list(&[90, 70, 20], 10);
+
+        let mut page = list(&[95, 90], 80);
+        assert!(keep_searched(&mut page, known.clone()));
+        assert_eq!(page, list(&[95, 90, 70, 20], 10));
+
+        // The revisions from 91 to 99 have been compacted before the list had them.
+        assert!(!keep_searched(&mut list(&[120], 100), known));
     }
 
     #[test]

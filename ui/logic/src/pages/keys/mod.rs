@@ -8,6 +8,7 @@ pub mod deletion;
 pub mod editor;
 pub mod follow;
 pub mod jump_controls;
+pub mod kubernetes;
 pub mod listing;
 pub mod past_sources;
 pub mod plan;

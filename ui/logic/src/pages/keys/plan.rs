@@ -6,6 +6,10 @@ use kvorum_admin_api::{BulkChange, ByteString, format};
 /// Summarizes a plan. `source` completes "differ from".
 pub fn describe(plan: &KeyPlan, source: &str) -> String {
     let differing = match plan.differing() {
+        // Such a key was not compared, and may well differ.
+        0 if plan.leased > 0 => {
+            "Nothing can be written, because only its owner restores a key with a lease.".to_owned()
+        }
         0 => format!("No key differs from {source}."),
         keys => format!(
             "{} from {source}.",
@@ -34,6 +38,10 @@ pub fn describe_remainder(
 
 /// Counts what an operation has written, such as `2 overwritten, 1 deleted`.
 pub fn describe_written(change: &BulkChange) -> String {
+    if let Some(renamed) = change.describe_renamed() {
+        return renamed;
+    }
+
     let counts = [
         (change.replaced, "overwritten"),
         (change.created, "created"),
@@ -52,6 +60,15 @@ pub fn describe_written(change: &BulkChange) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keys_with_a_lease_are_not_called_equal() {
+        let plan = KeyPlan {
+            leased: 2,
+            ..KeyPlan::default()
+        };
+        assert!(describe(&plan, "that time").starts_with("Nothing can be written"));
+    }
 
     #[test]
     fn rename_counts_the_keys_that_it_leaves_behind() {

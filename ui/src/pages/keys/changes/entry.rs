@@ -1,12 +1,13 @@
 //! Side panel with the diffs of one entry.
 
-use kvorum_admin_api::changes::{ChangeDetail, ChangeEntry, KeyDiff};
-use kvorum_admin_api::format;
+use kvorum_admin_api::changes::{ChangeDetail, ChangeEntry, KeyDiff, RevisionRange};
+use kvorum_admin_api::{KUBERNETES_PREFIX, format};
 use kvorum_ui_logic::async_value::AsyncValue;
 use kvorum_ui_logic::changes_url::ChangesUrl;
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::icons::IconName;
 use kvorum_ui_logic::pages::keys::changes::{history_href, parent, title};
+use kvorum_ui_logic::pages::keys::kubernetes::deleted_namespace;
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
@@ -18,10 +19,18 @@ use crate::pages::keys::plan::{PlanDialog, Rollback};
 use crate::pages::keys::version_diff::key_diff;
 use crate::time_zone;
 
+/// An entry, with the request that selects it. Its rollback repeats that, so it undoes exactly what the panel shows.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Selected {
+    pub(super) prefix: Vec<u8>,
+    pub(super) revisions: Vec<RevisionRange>,
+    pub(super) detail: ChangeDetail,
+}
+
 #[component]
 pub(super) fn EntryPanel(
     url: Memo<ChangesUrl>,
-    detail: RwSignal<AsyncValue<Option<ChangeDetail>>>,
+    detail: RwSignal<AsyncValue<Option<Selected>>>,
     refresh: RwSignal<u32>,
 ) -> impl IntoView {
     // Memoized, so that a request in flight does not redraw the diffs.
@@ -31,7 +40,7 @@ pub(super) fn EntryPanel(
     let content = move || match shown.get() {
         (Some(detail), _) => untrack(|| content(url, &detail)),
         (None, Some(failure)) => {
-            let latest = url.with(|url| url.select(None).href());
+            let latest = url.with(|url| url.unselected().href());
             view! { <ErrorView failure refresh latest/> }.into_any()
         }
         (None, None) => view! { <Skeleton lines=6/> }.into_any(),
@@ -41,9 +50,9 @@ pub(super) fn EntryPanel(
     view! { <article class="card panel entry" aria-label="Selected change" class:stale=is_loading>{content}</article> }.into_any()
 }
 
-fn content(url: Memo<ChangesUrl>, detail: &ChangeDetail) -> AnyView {
+fn content(url: Memo<ChangesUrl>, selected: &Selected) -> AnyView {
+    let (prefix, detail) = (selected.prefix.clone(), &selected.detail);
     let ChangeDetail { entry, diffs, .. } = detail;
-    let prefix = url.get_untracked().prefix;
     let sections: Vec<_> = diffs
         .iter()
         .map(|diff| section(diff, parent(&prefix)))
@@ -62,19 +71,32 @@ fn content(url: Memo<ChangesUrl>, detail: &ChangeDetail) -> AnyView {
         is_prefix: true,
         past: Past::History(entry.first_revision - 1),
         entry: Some(entry.clone()),
+        only: selected.revisions.clone(),
     };
     let dialog: PlanDialog = expect_context();
     let span = entry.clone();
 
+    // Undoing only this entry would return the namespace without its objects, or still marked for deletion.
+    let namespace =
+        deleted_namespace(detail).filter(|_| use_auth().can_change_folder(KUBERNETES_PREFIX));
+    let button = match namespace {
+        Some(name) => Some(dialog.namespace_button(name, Some(entry.last_revision))),
+        None => can_roll_back.then(|| {
+            view! { <button on:click=move |_| dialog.roll_back(rollback.clone())>"Roll back to before this…"</button> }.into_any()
+        }),
+    };
+    let author = entry
+        .object
+        .as_ref()
+        .map(|_| format!("{} · ", entry.describe_author()));
+
     view! {
         <header>
-            <a href=move || url.with(|url| url.select(None).href()) class="ghost square back" aria-label="Back to list">
+            <a href=move || url.with(|url| url.unselected().href()) class="ghost square back" aria-label="Back to list">
                 <Icon shape=IconName::Back/>
             </a>
-            <div><h2>{title(entry)}</h2><p class="muted small">{move || describe_span(&span)}</p></div>
-            {can_roll_back.then(|| view! {
-                <button on:click=move |_| dialog.roll_back(rollback.clone())>"Roll back to before this…"</button>
-            })}
+            <div><h2>{title(entry)}</h2><p class="muted small">{author}{move || describe_span(&span)}</p></div>
+            {button}
         </header>
         <div class="diffs">
             {note.map(|note| view! { <p class="callout">{sentence(&note)}</p> })}

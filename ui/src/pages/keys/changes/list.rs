@@ -1,7 +1,8 @@
 //! The list of entries, by day.
 
-use kvorum_admin_api::changes::{ChangeEntry, ChangeList, ConstantKey};
+use kvorum_admin_api::changes::{ChangeEntry, ChangeList, ConstantKey, RevisionRange};
 use kvorum_admin_api::format;
+use kvorum_admin_api::past::PastGap;
 use kvorum_ui_logic::changes_url::ChangesUrl;
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::pages::keys::changes::{describe_constant, history_href, parent};
@@ -13,12 +14,12 @@ use crate::{api, time_zone};
 
 const DAY_MS: i64 = 86_400_000;
 
-/// `selected` is the last revision of the selected entry. A row stays in place while others arrive, and keeps the focus.
+/// `selected` has the revisions of the selected entry. A row stays in place while others arrive, and keeps the focus.
 #[component]
 pub(super) fn Entries(
     url: Memo<ChangesUrl>,
     list: Memo<ChangeList>,
-    selected: Memo<Option<i64>>,
+    selected: Memo<Vec<RevisionRange>>,
 ) -> impl IntoView {
     // Each entry, with its day if that differs from the one above.
     let rows = move || {
@@ -31,6 +32,19 @@ pub(super) fn Entries(
             (heading, entry)
         });
         rows.collect::<Vec<_>>()
+    };
+    // The gaps that follow the entry with this last revision, or else precede all entries.
+    let gaps = move |after: Option<i64>| {
+        move || {
+            list.with(|list| {
+                let is_here = |gap: &&PastGap| {
+                    let newer = list.entries.iter().map(|entry| entry.last_revision);
+                    newer.take_while(|last| *last > gap.after_revision).last() == after
+                };
+                let row = |gap: &PastGap| view! { <li class="gap"><p class="callout">{gap.describe(time_zone::moment)}</p></li> };
+                Vec::from_iter(list.past.gaps.iter().filter(is_here).map(row))
+            })
+        }
     };
     let identity = move |(day, entry): &(Option<String>, ChangeEntry)| {
         let prefix = url.with_untracked(|url| url.prefix.clone());
@@ -46,7 +60,8 @@ pub(super) fn Entries(
     view! {
         <ConstantKeys url list/>
         <ol aria-label="Changes, newest first">
-            <For each=rows key=identity children=move |(day, entry)| row(url, day, &entry, selected)/>
+            {gaps(None)}
+            <For each=rows key=identity children=move |(day, entry)| (row(url, day, &entry, selected), gaps(Some(entry.last_revision)))/>
         </ol>
     }
     .into_any()
@@ -68,27 +83,35 @@ fn row(
     url: Memo<ChangesUrl>,
     day: Option<String>,
     entry: &ChangeEntry,
-    selected: Memo<Option<i64>>,
+    selected: Memo<Vec<RevisionRange>>,
 ) -> AnyView {
     let (revision, unix_ms) = (entry.last_revision, entry.last_unix_ms);
     let keys = url.with_untracked(|url| entry.describe_keys(parent(&url.prefix), bytes::escaped));
     let time = move || unix_ms.map(|unix_ms| time_zone::day_and_time(unix_ms.cast_signed()).1);
 
+    let revisions = entry.revisions();
+    let managers = entry.describe_managers();
+    let managers = managers.map(|names| view! { <span class="managers muted small" title="From managedFields">{names}</span> });
+
+    let is_object = entry.object.is_some();
     let more = if entry.is_partial { "+" } else { "" };
-    let count = |(keys, kind): (u64, &'static str)| view! { <span data-kind=kind>{format!("{}{more} {kind}", format::count(keys))}</span> };
+    let count = |(keys, kind): (u64, &'static str)| {
+        let count = (!is_object).then(|| format!("{}{more} ", format::count(keys)));
+        view! { <span data-kind=kind>{count}{kind}</span> }
+    };
     let counts: Vec<_> = entry.counts().map(count).collect();
 
     view! {
         <li>
             {day.map(|day| view! { <h2>{day}</h2> })}
             <a
-                href=move || url.with(|url| url.select(Some(revision)).href())
+                href=move || url.with(|url| url.select(revisions.clone()).href())
                 data-noscroll=""
-                aria-current=move || (selected.get() == Some(revision)).then_some("true")
+                aria-current=move || selected.with(|selected| selected.last().is_some_and(|range| range.last == revision)).then_some("true")
             >
                 <time>{time}</time>
                 {author_badge(&entry.author)}
-                <span class="key">{keys}</span>
+                <span class="key">{keys}{managers}</span>
                 <span class="counts">{counts}</span>
             </a>
         </li>

@@ -1,19 +1,24 @@
-//! Selects the folder and the user whose changes are listed.
+//! Selects the folder, the user and the time whose changes are listed.
 
 use std::collections::BTreeSet;
 
 use kvorum_admin_api::changes::ChangeList;
+use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::changes_url::ChangesUrl;
+use kvorum_ui_logic::components::dialogs::confirm::form::{
+    Form, FormField, FormOutcome, FormValues,
+};
 use kvorum_ui_logic::pages::keys::follow::Freshness;
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
-use crate::components::Breadcrumbs;
+use crate::components::{Breadcrumbs, ConfirmContext};
 use crate::pages::keys::follow::LivePin;
 use crate::pages::keys::toolbar::breadcrumbs;
 use crate::shortcuts::SEARCH_ID;
+use crate::{api, time_zone};
 
 /// Incrementing `resume` makes a paused list live again.
 #[component]
@@ -29,8 +34,8 @@ pub(super) fn Toolbar(
         navigate.with_value(|navigate| navigate(&to.href(), NavigateOptions::default()))
     };
     let under = move |prefix: &[u8]| ChangesUrl {
-        author: url.with(|url| url.author.clone()),
-        ..ChangesUrl::under(prefix)
+        prefix: prefix.to_vec(),
+        ..url.with(ChangesUrl::unselected)
     };
     let links = Memo::new(move |_| breadcrumbs(&url.get().prefix, |folder| under(folder).href()));
 
@@ -75,13 +80,20 @@ pub(super) fn Toolbar(
     let filter = move |event| {
         go(ChangesUrl {
             author: Some(event_target_value(&event)).filter(|name| !name.is_empty()),
-            ..ChangesUrl::under(&url.get_untracked().prefix)
+            ..url.get_untracked().unselected()
         });
+    };
+
+    let until = move |until_unix_ms| ChangesUrl {
+        until_unix_ms,
+        ..url.get_untracked().unselected()
     };
 
     let loaded = Signal::derive(move || list.with(|list| list.revision));
     let status = move || {
-        if is_paused.get() {
+        if url.with(|url| url.until_unix_ms.is_some()) {
+            view! { <button on:click=move |_| go(until(None))>"Go to latest"</button> }.into_any()
+        } else if is_paused.get() {
             view! { <button on:click=move |_| resume.update(|count| *count += 1)>"Resume live updates"</button> }.into_any()
         } else {
             view! { <Show when=move || loaded.get() != 0><LivePin is_following=Signal::stored(true) freshness loaded/></Show> }
@@ -101,8 +113,44 @@ pub(super) fn Toolbar(
                 <option value="" prop:selected=move || url.with(|url| url.author.is_none())>"All users"</option>
                 <For each=move || authors.get() key=String::clone children=option/>
             </select>
+            {time_button(url, move |unix_ms| go(until(Some(unix_ms))))}
             {status}
         </div>
     }
     .into_any()
+}
+
+/// Returns the button that asks for the time at which the list begins, and passes it to `go_to` in Unix milliseconds.
+fn time_button(
+    url: Memo<ChangesUrl>,
+    go_to: impl Fn(i64) + Copy + Send + Sync + 'static,
+) -> AnyView {
+    let confirm: ConfirmContext = expect_context();
+    let choose_time = move |_| {
+        let shown = url.get_untracked().until_unix_ms;
+        let field = FormField::text("time", "Time")
+            .value(&time_zone::moment(
+                shown.unwrap_or_else(|| api::now_ms().cast_signed()),
+            ))
+            .hint("In the selected time zone. The list continues from there toward the past.");
+        let submit = move |values: FormValues| async move {
+            let time = time_zone::parse(values.get("time"))
+                .map_err(|error| ApiError::invalid_input(&format!("invalid time: {error}")))?;
+            // The field has whole seconds, and includes the last one.
+            go_to(time.unix_ms().max(0) + 999);
+            Ok::<_, ApiError>(FormOutcome::Close)
+        };
+        confirm.open(Form::new(
+            "Go to a time",
+            "Show changes",
+            vec![field],
+            submit,
+        ));
+    };
+    let time_label = move || match url.with(|url| url.until_unix_ms) {
+        Some(unix_ms) => format!("Until {}", time_zone::short(unix_ms.unsigned_abs())),
+        None => "Go to time…".to_owned(),
+    };
+
+    view! { <button on:click=choose_time>{time_label}</button> }.into_any()
 }

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use kvorum_admin_api::changes::ChangeEntry;
-use kvorum_admin_api::plan::{ApplyPlanRequest, KeyPlan, KeySource, PlanAction, PlanRequest};
+use kvorum_admin_api::changes::{ChangeEntry, RevisionRange};
+use kvorum_admin_api::plan::{
+    ApplyPlanRequest, KeyPlan, KeySource, NamespaceSource, PlanAction, PlanRequest,
+};
 use kvorum_admin_api::queries::ImportQuery;
-use kvorum_admin_api::{BulkChange, ByteString, base64, endpoints, format};
+use kvorum_admin_api::{BulkChange, ByteString, KUBERNETES_PREFIX, base64, endpoints, format};
 use kvorum_key_files::Import;
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::pages::keys::changes::parent;
@@ -24,6 +26,8 @@ pub(crate) struct Rollback {
     pub(crate) past: Past,
     /// The entry that the user wants to undo. Only its keys are written.
     pub(crate) entry: Option<ChangeEntry>,
+    /// The revisions that select that entry.
+    pub(crate) only: Vec<RevisionRange>,
 }
 
 impl Rollback {
@@ -33,6 +37,7 @@ impl Rollback {
             is_prefix: true,
             past,
             entry: None,
+            only: Vec::new(),
         }
     }
 
@@ -57,6 +62,7 @@ impl Rollback {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Job {
     RollBack(Box<Rollback>),
+    Namespace(NamespaceSource),
     Copy {
         from: Vec<u8>,
         to: Vec<u8>,
@@ -126,6 +132,9 @@ impl Job {
                 name(&rollback.key),
                 rollback.describe_point()
             ),
+            Self::Namespace(source) => {
+                format!("Bring back the namespace {}", name(source.name.as_bytes()))
+            }
             Self::Copy { from, to, .. } => {
                 format!("{} {} to {}", self.verb(), name(from), name(to))
             }
@@ -137,6 +146,7 @@ impl Job {
     pub(super) const fn verb(&self) -> &'static str {
         match self {
             Self::RollBack(_) => "Roll back",
+            Self::Namespace(_) => "Recreate",
             Self::Copy {
                 is_rename: true, ..
             } => "Rename",
@@ -148,7 +158,7 @@ impl Job {
     /// Returns what the keys "differ from".
     pub(super) const fn source_name(&self) -> &'static str {
         match self {
-            Self::RollBack(_) => "that time",
+            Self::RollBack(_) | Self::Namespace(_) => "that time",
             Self::Copy { .. } => "the source",
             Self::Import { .. } => "the upload",
         }
@@ -156,7 +166,7 @@ impl Job {
 
     pub(super) const fn action_name(&self, action: PlanAction) -> &'static str {
         match (action, self) {
-            (PlanAction::Create, Self::RollBack(_)) => "Recreate",
+            (PlanAction::Create, Self::RollBack(_) | Self::Namespace(_)) => "Recreate",
             (PlanAction::Create, _) => "Create",
             (PlanAction::Overwrite, _) => "Overwrite",
             (PlanAction::Delete, _) => "Delete",
@@ -168,6 +178,7 @@ impl Job {
     pub(super) fn parent(&self) -> &[u8] {
         match self {
             Self::RollBack(rollback) => parent(&rollback.key),
+            Self::Namespace(_) => KUBERNETES_PREFIX,
             Self::Copy { to: key, .. } | Self::Import { prefix: key, .. } => parent(key),
         }
     }
@@ -180,6 +191,7 @@ impl Job {
                 "Only recreate deleted keys",
                 rollback.entry.is_none() && plan.create > 0 && plan.overwrite + plan.delete > 10,
             ),
+            Self::Namespace(_) => return None,
             Self::Copy { .. } => ("Overwrite existing keys", plan.keep > 0),
             Self::Import { prefix, .. } => (
                 "Delete the keys in this folder that the upload lacks",
@@ -193,7 +205,7 @@ impl Job {
     pub(super) fn warnings(&self, plan: &KeyPlan) -> impl Iterator<Item = &'static str> + use<> {
         let warnings = [
             (
-                plan.has_kubernetes,
+                plan.has_kubernetes && !matches!(self, Self::Namespace(_)),
                 "Some of these keys are managed by Kubernetes. A write here skips validation and admission control, \
                  and can break the API server.",
             ),
@@ -230,6 +242,16 @@ impl Job {
                 prune: !option && !rollback.key.is_empty() && rollback.entry.is_none(),
                 except: Vec::new(),
                 undo_until: rollback.entry.as_ref().map(|entry| entry.last_revision),
+                undo_only: rollback.only.clone(),
+            },
+            Self::Namespace(source) => PlanRequest {
+                key: ByteString::new(KUBERNETES_PREFIX),
+                is_prefix: true,
+                source: KeySource::Namespace(source.clone()),
+                overwrite: false,
+                prune: false,
+                except: Vec::new(),
+                undo_until: None,
                 undo_only: Vec::new(),
             },
             Self::Copy {

@@ -3,7 +3,7 @@
 mod job;
 mod table;
 
-use kvorum_admin_api::plan::KeyPlan;
+use kvorum_admin_api::plan::{KeyPlan, NamespaceSource};
 use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, format};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::form::{
@@ -78,6 +78,12 @@ impl PlanDialog {
     /// Like [`Self::roll_back`], but at first selects only the keys that are missing.
     pub(super) fn recreate(self, rollback: Rollback) {
         self.open(Job::RollBack(Box::new(rollback)), true);
+    }
+
+    /// Returns the button that brings back a Kubernetes namespace from before `revision`, or else its last deletion.
+    pub(super) fn namespace_button(self, name: String, revision: Option<i64>) -> AnyView {
+        let job = Job::Namespace(NamespaceSource { name, revision });
+        view! { <button on:click=move |_| self.open(job.clone(), false)>"Bring back namespace…"</button> }.into_any()
     }
 
     /// Previews the import of a file, all of whose keys must start with `prefix`.
@@ -232,6 +238,7 @@ impl PlanDialog {
         let warnings = job
             .warnings(&plan)
             .map(str::to_owned)
+            .chain(plan.notes.clone())
             .chain(file_warnings)
             .chain(
                 plan.describe_omissions()
@@ -258,15 +265,15 @@ impl PlanDialog {
             (!is_empty())
                 .then(|| format!("{} You can roll this back too.", selection.get().describe()))
         };
-        let label = move || {
-            format!(
-                "{verb} {}",
-                format::plural(selection.get().keys, "key", "keys")
-            )
+        let label = move || format!("{verb} {}", selection.get().describe_keys());
+        let counts = move || {
+            let count =
+                |(action, text): (_, String)| view! { <b data-kind=table::kind(action)>{text}</b> };
+            Vec::from_iter(selection.get().counts().map(count))
         };
 
         view! {
-            <p class="muted" role="status">{summary}</p>
+            <div role="status"><p class="plan-counts">{counts}</p><p class="muted">{summary}</p></div>
             {warnings}
             {option}
             {table}

@@ -51,6 +51,16 @@ pub(super) fn table(job: &Job, plan: &KeyPlan, excluded: RwSignal<Vec<ByteString
     .into_any()
 }
 
+/// Returns the name by which the style sheet colors an action.
+pub(super) const fn kind(action: PlanAction) -> &'static str {
+    match action {
+        PlanAction::Create => "added",
+        PlanAction::Delete => "deleted",
+        PlanAction::Overwrite => "changed",
+        PlanAction::Keep => "kept",
+    }
+}
+
 fn row(job: &Job, key: &PlannedKey, excluded: RwSignal<Vec<ByteString>>) -> AnyView {
     let name = bytes::escaped(bytes::last_segment(&key.diff.key.bytes(), job.parent()));
     let (action, action_name) = (key.action, job.action_name(key.action));
@@ -67,11 +77,12 @@ fn row(job: &Job, key: &PlannedKey, excluded: RwSignal<Vec<ByteString>>) -> AnyV
             excluded.extend((!event_target_checked(&event)).then_some(key));
         });
     };
-    let kind = move || match action {
-        _ if !is_selected.get() => "kept",
-        PlanAction::Create => "added",
-        PlanAction::Delete => "deleted",
-        PlanAction::Overwrite | PlanAction::Keep => "changed",
+    let kind = move || {
+        kind(if is_selected.get() {
+            action
+        } else {
+            PlanAction::Keep
+        })
     };
     let is_expanded = RwSignal::new(false);
 
