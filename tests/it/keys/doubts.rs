@@ -250,6 +250,15 @@ fn rollback_keeps_a_differing_value_only_on_request() {
     run(&member, &format!("{rollback} --overwrite")).expect("overwrites");
     assert_eq!(values(), "10\n7\n");
 
+    let lease = member.run_ok(&["lease", "grant", "600"]);
+    let lease = lease.split(' ').nth(1).expect("has an ID");
+    member.run_ok(&["put", "/session", "good"]);
+    let good = revision(&member);
+    member.run_ok(&["put", "/session", "bad", "--lease", lease]);
+    let line = format!("keys rollback /session --revision {good} --overwrite --yes");
+    let error = run(&member, &line).expect_err("keeps the value");
+    assert!(error.contains("has a lease"), "{error}");
+
     let renamed = run(&member, "keys rename --prefix /shop/ /store/ --yes").expect("renames");
     assert!(renamed.ends_with("Done: 2 renamed.\n"), "{renamed}");
 }

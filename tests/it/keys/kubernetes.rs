@@ -47,6 +47,8 @@ fn namespace_returns_as_before_its_mark_and_nothing_else_does() {
     let inside = [
         ("configmaps/shop/owned", owned),
         ("z.io/widgets/shop/web", object("Widget", "widget")),
+        ("secrets/shop/token", object("Secret", "token")),
+        ("serviceaccounts/shop/ci", object("ServiceAccount", "ci")),
         ("services/specs/shop/db", service("10.0.0.1")),
         ("services/specs/shop/web", service("10.0.0.2")),
         ("ipaddresses/10.0.0.1", address("shop", "db")),
@@ -77,7 +79,7 @@ fn namespace_returns_as_before_its_mark_and_nothing_else_does() {
     put(&member, "services/specs/blog/db", &service("10.0.0.1"));
 
     // A plain rollback finds the namespace marked, and says so.
-    let plain = "keys rollback --prefix /registry/ --revision 12 --missing-only --dry-run";
+    let plain = "keys rollback --prefix /registry/ --revision 14 --missing-only --dry-run";
     let preview = run(&member, plain).expect("previews");
     assert!(preview.contains("rollback --namespace shop"), "{preview}");
 
@@ -90,6 +92,8 @@ fn namespace_returns_as_before_its_mark_and_nothing_else_does() {
         written,
         [
             "ipaddresses/10.0.0.2",
+            "serviceaccounts/shop/ci",
+            "secrets/shop/token",
             "services/specs/shop/web",
             "z.io/widgets/shop/web",
             "configmaps/shop/owned",

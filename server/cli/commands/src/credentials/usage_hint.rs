@@ -30,7 +30,9 @@ pub(super) fn usage_hint(
     if suits_kubernetes {
         text += &format!(
             "\nkube-apiserver, if this user has access to /registry/:\n  \
-             --etcd-servers={urls} --etcd-cafile={ca} --etcd-certfile={cert} --etcd-keyfile={key} --etcd-compaction-interval=0\n"
+             --etcd-servers={urls} --etcd-cafile={ca} --etcd-certfile={cert} --etcd-keyfile={key}\n\
+             Unless it has all keys, it may not compact. Add --etcd-compaction-interval=0 then, and leave kvorum's automatic \
+             compaction on.\n"
         );
     }
     text

@@ -9,7 +9,7 @@ use clap::Args;
 use kvorum_admin_api::changes::{ChangeDetail, RevisionRange};
 use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::plan::{
-    KeyPlan, KeySource, LastChange, NamespaceSource, PastState, PlanRequest,
+    KeyPlan, KeySource, LastChange, NamespaceSource, PastState, PlanAction, PlanRequest, PlannedKey,
 };
 use kvorum_admin_api::queries::{ChangeQuery, RevisionQuery};
 use kvorum_admin_api::{
@@ -119,8 +119,8 @@ impl RollbackArgs {
             .as_ref()
             .context("the member reports no source")?;
         let revision = past.revision;
-        let undone = (self.undo.first().zip(self.undo.last()))
-            .map(|(first, last)| entry(&client, self.key(), first.first, last.last))
+        let undone = (request.undo_until)
+            .map(|last| entry(&client, self.key(), last, &self.undo))
             .transpose()?;
         if let Some(undone) = &undone {
             self.check_later_changes(&request, &plan, &undone.entry.author)?;
@@ -220,15 +220,27 @@ impl RollbackArgs {
 
     /// Fails if a key would keep a value that differs, unless the user has asked for that. A dry run only says so.
     fn check_kept_values(&self, plan: &KeyPlan) -> Result<()> {
-        if plan.keep == 0 || self.missing_only {
+        let is_leased_key = plan.leased > 0 && !self.prefix && self.namespace.is_none();
+        if self.missing_only || plan.keep == 0 && !is_leased_key {
             return Ok(());
         }
 
-        let problem = format!(
-            "{} another value now\nTo roll the values back too, add --overwrite. To keep them, and only recreate \
-             missing keys, add --missing-only.",
-            format::plural(plan.keep, "key has", "keys have")
-        );
+        // Masked values are not compared, because that would confirm a guess.
+        let is_masked = |key: &PlannedKey| key.action == PlanAction::Keep && key.diff.is_masked;
+        let masked = if plan.keys.iter().any(is_masked) {
+            ", or a masked value that was written since"
+        } else {
+            ""
+        };
+        let problem = if is_leased_key {
+            "the key has a lease, now or at that time\nLet its application write it, or use `kvorum put`.".to_owned()
+        } else {
+            format!(
+                "{} another value now{masked}\nTo roll the values back too, add --overwrite. To keep them, and only \
+                 recreate missing keys, add --missing-only.",
+                format::plural(plan.keep, "key has", "keys have")
+            )
+        };
         ensure!(self.plan.dry_run, "nothing was rolled back: {problem}");
         eprintln!("note: {problem}");
         Ok(())
@@ -378,15 +390,26 @@ fn check_undo(client: &AdminClient, before: i64) -> Result<()> {
     }
 }
 
-/// Requests what one user has changed from the revision `first` to `last`.
-fn entry(client: &AdminClient, prefix: &[u8], first: i64, last: i64) -> Result<ChangeDetail> {
-    let query = ChangeQuery {
+/// Requests the entry with these revisions, of which `last` is the latest.
+fn entry(
+    client: &AdminClient,
+    prefix: &[u8],
+    last: i64,
+    revisions: &[RevisionRange],
+) -> Result<ChangeDetail> {
+    let mut query = ChangeQuery {
         prefix64: Some(base64::encode_url(prefix)),
         revision: last,
-        revisions: Some(RevisionRange { first, last }.to_string()),
+        revisions: Some(RevisionRange::format_list(revisions)),
         ..ChangeQuery::default()
     };
-    Ok(client.call(endpoints::GetChange, &query)?)
+
+    // A member of release 0.6.0 rejects the list, and so does any other if it is too long for a URL. The entry that
+    // ends at the same revision has the same author.
+    Ok(client.call(endpoints::GetChange, &query).or_else(|_| {
+        query.revisions = None;
+        client.call(endpoints::GetChange, &query)
+    })?)
 }
 
 /// Returns the revision before the newest deletion that affected this key or prefix. `deletions` are newest first.

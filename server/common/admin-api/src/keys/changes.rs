@@ -240,10 +240,17 @@ impl std::fmt::Display for RevisionRange {
 /// both pages then counts twice.
 pub fn append_entries(entries: &mut Vec<ChangeEntry>, older: Vec<ChangeEntry>) {
     for entry in older {
+        // A newer entry must not grow across this one, or its revisions would include the object's.
+        if entry.object.is_some() {
+            let own = entries
+                .iter_mut()
+                .filter(|newer| newer.author == entry.author);
+            own.for_each(|newer| newer.is_partial = false);
+        }
+
         let is_continued = |newer: &&mut ChangeEntry| {
             let times = newer.first_unix_ms.zip(entry.last_unix_ms);
             newer.is_partial
-                && entry.object.is_none()
                 && newer.author == entry.author
                 && times.is_some_and(|(newer, older)| newer.abs_diff(older) <= ENTRY_GAP_MS)
         };

@@ -1,7 +1,7 @@
 //! Records large deletions by clients in the audit log, with the revision from which they can be undone.
 //!
 //! A member counts only the requests that it serves, but every member sees the store shrink. If that is more than its own
-//! count explains, the members add up their counts in a record, and the first of them audits the sum.
+//! count explains, the members add up their counts in a record, and one of them takes the sum out and audits it.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -23,7 +23,7 @@ const INTERVALS_MAX: u32 = 30;
 /// Number of intervals without shrinkage after which the series of all members have ended, and the longest wait for that.
 const QUIET_INTERVALS: u32 = 3;
 const SUM_INTERVALS_MAX: u32 = 10;
-/// Age at which a sum is discarded, because its first member must have stopped, in milliseconds.
+/// Age at which a sum is discarded, because its members must have stopped, in milliseconds.
 const SUM_AGE_MAX_MS: u64 = 60_000;
 /// Maximum number of users with a sum, so that the record fits into its limit.
 const SUMS_MAX: usize = 32;
@@ -139,15 +139,14 @@ impl MemberHandle {
         }
     }
 
-    /// Adds this member's part to the user's sum. If it is the first part, waits for the others, and returns the sum.
+    /// Adds this member's part to the user's sum. Returns the sum once it is complete, unless another member was faster.
     async fn add_up(&self, part: &Sum) -> Result<Option<Sum>, RecordError> {
-        let (mut is_first, mut is_added) = (false, false);
+        let mut is_added = false;
         let add = |sums: &mut Option<Sums>| {
             let users = &mut sums.get_or_insert_default().users;
             users.retain(|sum| sum.unix_ms.abs_diff(part.unix_ms) < SUM_AGE_MAX_MS);
 
             let known = users.iter().position(|sum| sum.user == part.user);
-            is_first = known.is_none();
             is_added = known.is_some() || users.len() < SUMS_MAX;
             match known {
                 Some(position) => users[position].add(part),
@@ -155,8 +154,8 @@ impl MemberHandle {
             }
         };
         SUMS.update(self, add).await?;
-        if !is_first || !is_added {
-            return Ok((!is_added).then(|| part.clone()));
+        if !is_added {
+            return Ok(Some(part.clone()));
         }
 
         self.wait_for_other_series().await;

@@ -4,7 +4,7 @@
 //! revision before that mark. The API servers keep running, so the order matters if there are several transactions:
 //!
 //! 1. The addresses of the services, which the API server would otherwise create as soon as it sees a service.
-//! 2. The objects, owners first, because the garbage collector deletes an object whose owner is missing.
+//! 2. The objects, service accounts and owners first, because the garbage collector deletes an object whose owner is missing.
 //! 3. The namespace. Until it exists, no controller can create a substitute for an object that is still to come.
 
 use std::collections::{HashMap, HashSet};
@@ -13,7 +13,7 @@ use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::kubernetes::ObjectKey;
 use kvorum_admin_api::plan::NamespaceSource;
-use kvorum_member::{AdminError, Error};
+use kvorum_member::{AdminError, Error, request_memory};
 use kvorum_proto::mvccpb::KeyValue;
 
 use super::source::{NamespaceKeys, Reader, Scope, StoredKeys};
@@ -34,6 +34,8 @@ const ENCRYPTED_NOTE: &str = "Some services are encrypted, so it is unknown whet
 /// Object of the namespace that no longer exists.
 struct Missing {
     key: Vec<u8>,
+    /// True for a service account. The tokens controller deletes a token without one, which names no owner.
+    is_account: bool,
     /// `None` if it is encrypted.
     uid: Option<String>,
     owners: Vec<String>,
@@ -131,8 +133,7 @@ pub(super) async fn find_missing(
 
     let own_key = now.key(ObjectKey::NAMESPACES, name);
     let current = now.get(&own_key).await?;
-    let current_object = current.as_ref().and_then(|kv| Object::read(&kv.value));
-    if current_object.is_some_and(|object| object.is_terminating()) {
+    if current.as_ref().is_some_and(is_terminating) {
         return Err(AdminError::conflict(format!(
             "the namespace {name} is still being deleted, so Kubernetes would delete its objects again; wait until it is \
              gone. `kubectl describe namespace {name}` shows what delays that"
@@ -147,6 +148,15 @@ pub(super) async fn find_missing(
         ..now
     };
 
+    // The mark can lie in a period that the backups have lost.
+    let earlier = past.get(&own_key).await?;
+    if earlier.is_none_or(|kv| is_terminating(&kv)) {
+        return Err(AdminError::unprocessable(format!(
+            "the backups lack the moment at which the namespace {name} was marked for deletion; choose a time or a \
+             revision before the period that they lack"
+        )));
+    }
+
     let mut objects = missing_objects(&past, &now, name).await?;
     let mut notes = vec![VOLUMES_NOTE.to_owned()];
     let mut keys = reclaim_addresses(&past, &now, name, &mut objects, &mut notes).await?;
@@ -159,6 +169,10 @@ pub(super) async fn find_missing(
         keys: keys.into_iter(),
         notes,
     })
+}
+
+fn is_terminating(kv: &KeyValue) -> bool {
+    Object::read(&kv.value).is_some_and(|object| object.is_terminating())
 }
 
 fn check_request(scope: &Scope, source: &NamespaceSource, revision: i64) -> Result<(), AdminError> {
@@ -255,11 +269,20 @@ async fn missing_objects(
             continue;
         }
 
+        // Sorting the objects takes about as much again.
+        if request_memory::measured_bytes() > request_memory::ceiling_bytes() / 2 {
+            return Err(AdminError::too_large(format!(
+                "the namespace {namespace} has more objects than fit into this member's memory; choose a time before it \
+                 grew, or raise the memory limit"
+            )));
+        }
+
         // Only events have a lease, and nothing depends on them.
         let kv = past.get(&key).await?.ok_or(Error::Compacted)?;
         if kv.lease == 0 {
             let object = Object::read(&kv.value);
             objects.push(Missing {
+                is_account: path.is_some_and(|path| path.resource == "serviceaccounts"),
                 key,
                 uid: object.as_ref().map(Object::uid),
                 owners: object.as_ref().map(Object::owners).unwrap_or_default(),
@@ -279,7 +302,12 @@ async fn reclaim_addresses(
     notes: &mut Vec<String>,
 ) -> Result<Vec<Vec<u8>>, AdminError> {
     let service_key = |service: &str| past.key(ObjectKey::SERVICES, service);
-    let missing: HashSet<_> = objects.iter().map(|object| object.key.clone()).collect();
+    let services = service_key("");
+    let missing = objects.iter().map(|object| &object.key);
+    let missing: HashSet<_> = missing
+        .filter(|key| key.starts_with(&services))
+        .cloned()
+        .collect();
 
     let (mut wanted, has_encrypted) = past.claims(Some(namespace)).await?;
     wanted.retain(|(_, service)| missing.contains(&service_key(service)));
@@ -332,6 +360,9 @@ fn owners_first(objects: Vec<Missing>) -> Vec<Vec<u8>> {
     }
 
     let mut ordered = Vec::from_iter(objects.into_iter().zip(depths));
-    ordered.sort_by_key(|(object, depth): &(Missing, usize)| (object.uid.is_none(), *depth));
+    ordered.sort_by_key(|(object, depth): &(Missing, usize)| {
+        let is_early = object.is_account && *depth == 0;
+        (!is_early, object.uid.is_none(), *depth)
+    });
     ordered.into_iter().map(|(object, _)| object.key).collect()
 }
