@@ -91,6 +91,10 @@ fn reports_each_mistake_once() {
         assert!(report.contains(expected), "{expected}: {report}");
     }
 
+    // One setting's name is part of another's.
+    let (_, report) = check("name = kv1\ncluster-name = ''\n");
+    assert!(report.ends_with("has 2 errors.\n"), "{report}");
+
     let (code, report) = check(&SITE.replace("nonexistent/shop", "\u{200b}"));
     assert!(
         code == Some(0) && report.contains("line 9: a string has the invisible"),

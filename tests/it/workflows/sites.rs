@@ -169,6 +169,10 @@ fn workstation_checks_three_sites_and_rolls_back_one() {
             .fails("status")
             .contains("--site with one of: east, north, west")
     );
+    for command in ["get a", "keys list"] {
+        let both = format!("{command} --site east --endpoints {}", sites[1].url());
+        assert!(shell.fails(&both).contains("--site"), "{command}");
+    }
     assert!(shell.fails("get a --site south").contains("unknown site"));
 
     shell.ok("put /shop/where bad --site north");
@@ -217,15 +221,25 @@ fn application_needs_one_variable() {
     // A folder shows its bytes, also if it is the only one, and so is skipped by the measurement.
     member.run_ok(&["put", "/shop/large/a", &"x".repeat(50_000)]);
     for parent in ["/", "/shop/"] {
-        let listing: Value = host
-            .ok(&format!("keys list {parent} --json"))
-            .parse()
-            .expect("JSON");
-        let bytes = listing["folders"][0]["bytes"].as_u64();
-        assert!(
-            bytes.is_some_and(|bytes| (50_000..55_000).contains(&bytes)),
-            "{listing}"
-        );
+        // On a busy host, the measurement may take longer than the command waits.
+        let bytes = until(|| {
+            let listing: Value = host
+                .ok(&format!("keys list {parent} --json"))
+                .parse()
+                .expect("JSON");
+            listing["folders"][0]["bytes"]
+                .as_u64()
+                .ok_or(listing.to_string())
+        });
+        assert!((50_000..55_000).contains(&bytes), "{bytes}");
     }
-    assert!(host.ok("keys list /shop/").contains(" KiB"));
+    until(|| {
+        Some(host.ok("keys list /shop/"))
+            .filter(|text| text.contains("1 key, 4"))
+            .ok_or("no bytes".to_owned())
+    });
+
+    // The file of the first application is not offered to a second one.
+    let added = host.ok("app add cart --prefix /cart/ --out-dir till --json");
+    assert!(added.contains(r#""client_config": null"#), "{added}");
 }

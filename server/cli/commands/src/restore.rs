@@ -1,7 +1,7 @@
 //! `kvorum restore`: creates the first member of a new cluster from backups, at any point in time that they cover, or
 //! from a snapshot file.
 
-use std::io::{self, IsTerminal as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -24,6 +24,7 @@ use serde::Serialize;
 
 use crate::backup::setup::read_recovery_key;
 use crate::client::ConnectionFlags;
+use crate::output::confirm::YesFlag;
 use crate::output::escape::escape_for_terminal;
 use crate::output::progress::{Progress, Unit, warn};
 use crate::output::time::parse_time;
@@ -85,6 +86,8 @@ pub(crate) struct RestoreArgs {
     /// Print the result of --dry-run as JSON
     #[arg(long, requires = "dry_run")]
     json: bool,
+    #[command(flatten)]
+    yes: YesFlag,
     /// Amount to add to the highest known revision so that clients detect the restore; 0 preserves the revision, and a
     /// snapshot file's history within the retention
     #[arg(long, value_name = "N", default_value_t = 1_000_000_000)]
@@ -160,7 +163,7 @@ impl RestoreArgs {
         );
 
         let mut is_drill = !self.original_is_gone;
-        if io::stdin().is_terminal() {
+        if self.yes.should_ask() {
             let question = format!("Restore {from} into {}?", current.data_dir.display());
             ensure!(confirm(&question)?, "nothing was restored");
             is_drill = is_drill

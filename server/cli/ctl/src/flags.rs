@@ -137,7 +137,7 @@ impl GlobalFlags {
         Self::from_arg_matches(&command.try_get_matches_from(["ctl"]).ok()?).ok()
     }
 
-    /// Returns the options without the address and the credentials that variables have set.
+    /// Returns the options without the address, the credentials and the TLS options that variables have set.
     pub(crate) fn without_connection_variables(&self, matches: &ArgMatches) -> Self {
         let is_flag = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
         let mut flags = self.clone();
@@ -153,6 +153,8 @@ impl GlobalFlags {
         }
         flags.user.take_if(|_| !is_flag("user"));
         flags.password.take_if(|_| !is_flag("password"));
+        flags.insecure_skip_tls_verify &= is_flag("insecure_skip_tls_verify");
+        flags.insecure_transport |= !is_flag("insecure_transport");
         flags
     }
 
@@ -202,8 +204,12 @@ fn parse_list_item(text: &str) -> Result<String, Infallible> {
 }
 
 /// Rejects options that are set both by flag and by variable, and warns about unknown variables. With `--debug`, prints
-/// all values.
-pub(crate) fn check_variables(command: &Command, matches: &ArgMatches) -> Result<(), Failure> {
+/// all values. `allows_both` is for a command line whose flags replace the variables.
+pub(crate) fn check_variables(
+    command: &Command,
+    matches: &ArgMatches,
+    allows_both: bool,
+) -> Result<(), Failure> {
     let known: Vec<(&str, String)> = command
         .get_arguments()
         .map(|arg| arg.get_id().as_str())
@@ -212,7 +218,7 @@ pub(crate) fn check_variables(command: &Command, matches: &ArgMatches) -> Result
         .collect();
     for (id, variable) in &known {
         let is_flag = matches.value_source(id) == Some(ValueSource::CommandLine);
-        if is_flag && env::var_os(variable).is_some() {
+        if is_flag && !allows_both && env::var_os(variable).is_some() {
             return Err(Failure::error(format!(
                 "environment variable {variable} conflicts with --{}: set only one of them",
                 id.replace('_', "-")

@@ -26,20 +26,20 @@ pub fn check_file(path: &Path) -> (Vec<String>, Vec<String>) {
 
     // An invalid value keeps the checks that need it from running, so they are repeated without it.
     let mut invalid = Vec::from_iter(file.skipped.iter().map(String::as_str));
+    let mut is_first_round = true;
     loop {
         let mut parser = ConfigParser::without_host(merged.clone());
         settings::parse(&mut parser);
 
-        let is_consequence = |text: &String| invalid.iter().any(|key| text.contains(key));
-        let texts = parser.problems.iter().map(ToString::to_string);
-        add_new(&mut errors, texts.filter(|text| !is_consequence(text)));
-        add_new(
-            &mut warnings,
-            parser
-                .warnings
-                .into_iter()
-                .filter(|text| !is_consequence(text)),
-        );
+        let problems = parser
+            .problems
+            .iter()
+            .filter(|problem| !is_consequence(problem, &invalid));
+        add_new(&mut errors, problems.map(ToString::to_string));
+        // Later rounds would warn of the settings that they lack.
+        if is_first_round {
+            add_new(&mut warnings, parser.warnings.into_iter());
+        }
 
         let removed = Vec::from_iter(parser.problems.iter().filter_map(|problem| match problem {
             ConfigError::Value { key, .. } => merged.remove_entry(key.as_str()).map(|(key, _)| key),
@@ -49,7 +49,27 @@ pub fn check_file(path: &Path) -> (Vec<String>, Vec<String>) {
             return (errors, warnings);
         }
         invalid.extend(removed);
+        is_first_round = false;
     }
+}
+
+/// Returns `true` if a problem only says that one of the `invalid` settings is missing.
+fn is_consequence(problem: &ConfigError, invalid: &[&str]) -> bool {
+    let text = match problem {
+        ConfigError::Value { reason, .. } => reason,
+        ConfigError::Other(text) => text
+            .split(':')
+            .next()
+            .filter(|_| !text.contains(" (file "))
+            .unwrap_or_default(),
+        ConfigError::NoAddress => "",
+    };
+
+    // No other setting requires the name, and many texts have that word.
+    let mut words = text
+        .split([' ', ',', ';'])
+        .map(|word| word.trim_start_matches('-'));
+    words.any(|word| word != NAME && invalid.contains(&word))
 }
 
 fn add_new(known: &mut Vec<String>, texts: impl Iterator<Item = String>) {

@@ -35,7 +35,7 @@ pub(crate) struct EndpointArgs {
         long,
         value_name = "NAME",
         overrides_with = "site",
-        conflicts_with = "data_dir"
+        conflicts_with_all = ["data_dir", "endpoints"]
     )]
     site: Option<String>,
     /// CA certificates for verifying the members (PEM)
@@ -126,26 +126,36 @@ impl EndpointArgs {
             return Ok(known.clone());
         }
 
-        let entered = self.read_credentials(&self.flags(), &[])?;
+        let entered = self.read_credentials(&self.flags(), &mut None)?;
         Ok(self.known.credentials.get_or_init(|| entered).clone())
     }
 
-    /// Prompts only for a password that neither the profile nor `earlier` has.
+    /// Prompts for a password that the profile lacks. `shared` keeps that of a user whom several sites have in common.
     fn read_credentials(
         &self,
         flags: &EndpointOptions,
-        earlier: &[Credentials],
+        shared: &mut Option<Credentials>,
     ) -> Result<Option<Credentials>> {
         let profile = read_profile(flags)?;
         let Some(user) = self.login.as_ref().or(profile.user.as_ref()) else {
             return Ok(None);
         };
+        let enter = |password: Option<&str>, prompt: &str| {
+            credentials(Some(user), password, prompt).map_err(|failure| anyhow!(failure.text))
+        };
 
-        let entered = earlier.iter().find(|(name, _)| name == user);
-        let password = profile.password_of(user)?;
-        let password = password.or(entered.map(|(_, password)| password.clone()));
-        credentials(Some(user), password.as_deref(), "Password: ")
-            .map_err(|failure| anyhow!(failure.text))
+        match (profile.password_of(user)?, &flags.site) {
+            (Some(password), _) => enter(Some(&password), ""),
+            (None, Some(site)) if profile.is_site_user && self.login.is_none() => {
+                enter(None, &format!("Password for {site}: "))
+            }
+            (None, _) => {
+                if shared.is_none() {
+                    *shared = enter(None, "Password: ")?;
+                }
+                Ok(shared.clone())
+            }
+        }
     }
 
     /// Returns a client of the admin API.
@@ -176,15 +186,13 @@ impl EndpointArgs {
             "client.toml lists no sites\nAdd a table [sites.NAME] with endpoints and cacert for each."
         );
 
-        let mut earlier = Vec::new();
+        let mut shared = None;
         let mut connect = |name: &String| {
             let flags = EndpointOptions {
                 site: Some(name.clone()),
                 ..self.flags()
             };
-            let has_own_password = read_profile(&flags)?.password.is_some();
-            let credentials = self.read_credentials(&flags, &earlier)?;
-            earlier.extend(credentials.clone().filter(|_| !has_own_password));
+            let credentials = self.read_credentials(&flags, &mut shared)?;
             Ok(AdminClient::new(None, find_endpoints(&flags)?, credentials))
         };
         Ok(names

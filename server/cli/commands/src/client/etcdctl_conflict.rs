@@ -3,19 +3,11 @@
 //! The credentials in those variables are used only to identify their cluster, and go to no other address.
 
 use anyhow::{Result, bail};
-use kvorum_ctl::{CallError, Credentials, Endpoint, EndpointOptions, EtcdctlTarget};
+use kvorum_ctl::{Credentials, Endpoint, EndpointOptions, EtcdctlTarget};
 use kvorum_proto::etcdserverpb::{MemberListRequest, MemberListResponse};
 
-use super::admin::{AdminClient, ClientError};
+use super::admin::AdminClient;
 use super::resolver::{find_endpoints, find_for_ctl};
-
-/// What a list of endpoints has revealed about its cluster.
-enum Identity {
-    Known(MemberListResponse),
-    /// A member has responded, but not with the list.
-    Denied,
-    Unreachable,
-}
 
 /// Fails if the variables name a cluster, unless that is the one which `flags` resolve to.
 pub(super) fn check(
@@ -38,19 +30,22 @@ pub(super) fn check(
 
     let own_identity = identify(&own, credentials()?);
     let mut other_identity = identify(&target.endpoints, target.credentials.clone());
-    if let (Identity::Known(_), Identity::Denied | Identity::Unreachable) =
-        (&own_identity, &other_identity)
-    {
+    if own_identity.is_some() && other_identity.is_none() {
         // The application's certificate may be revoked, or its path relative to another directory.
         other_identity = identify(&with_files_of(own.first(), &target.endpoints), None);
     }
 
+    // Sites with one configuration file have equal member lists, but each has its own CA.
+    let has_other_ca = || {
+        let accepts_own =
+            |endpoints| identify(&with_files_of(own.first(), endpoints), None).is_some();
+        !accepts_own(&target.endpoints) && accepts_own(&own)
+    };
+
     let relation = match (own_identity, other_identity) {
-        (Identity::Known(own), Identity::Known(other)) if is_same(&own, &other) => return Ok(()),
-        (Identity::Known(_), Identity::Known(_)) => "names another cluster than",
-        (Identity::Known(own), _) if lists_any(&target, client_urls(&own)) => return Ok(()),
-        // The command cannot change anything, and explains that better.
-        (Identity::Unreachable, Identity::Unreachable) => return Ok(()),
+        (Some(own), Some(other)) if is_same(&own, &other) && !has_other_ca() => return Ok(()),
+        (Some(_), Some(_)) => "names another cluster than",
+        (Some(own), None) if lists_any(&target, client_urls(&own)) => return Ok(()),
         _ => "could not be confirmed to name the same cluster as",
     };
     bail!(
@@ -91,24 +86,20 @@ fn with_files_of(own: Option<&Endpoint>, endpoints: &[Endpoint]) -> Vec<Endpoint
 }
 
 /// Requests the member list, which needs neither a quorum nor a role.
-fn identify(endpoints: &[Endpoint], credentials: Option<Credentials>) -> Identity {
+fn identify(
+    endpoints: &[Endpoint],
+    credentials: Option<Credentials>,
+) -> Option<MemberListResponse> {
     let client = AdminClient::new(None, Vec::new(), credentials);
-    let mut identity = Identity::Unreachable;
-
-    for endpoint in endpoints {
+    endpoints.iter().find_map(|endpoint| {
         let response = client.rpc(endpoint, async |client| {
             client
                 .cluster()
                 .member_list(MemberListRequest::default())
                 .await
         });
-        match response {
-            Ok(list) => return Identity::Known(list),
-            Err(ClientError::Call(CallError::Unreachable(_))) => {}
-            Err(_) => identity = Identity::Denied,
-        }
-    }
-    identity
+        response.ok()
+    })
 }
 
 /// The IDs do not suffice, because etcd's way of deriving them gives all single members with default settings the same.

@@ -23,6 +23,8 @@ pub(super) struct Profile {
     pub(super) key: Option<PathBuf>,
     pub(super) user: Option<String>,
     pub(super) password: Option<Password>,
+    /// True if the user is in the table of the selected site, and so may have another password elsewhere.
+    pub(super) is_site_user: bool,
     /// Names of all sites in the file.
     pub(super) sites: Vec<String>,
 }
@@ -58,9 +60,15 @@ impl Profile {
             None => (Self::default(), None),
         };
 
+        // A login that stands beside endpoints belongs to that cluster, and its password must not go to the sites.
+        if site.is_some() && profile.endpoints.is_some() {
+            (profile.user, profile.password) = (None, None);
+        }
+        let is_other_cluster = site.is_some() && variable("KVORUM_ENDPOINTS").is_some();
+
         for name in CLIENT_VARIABLES
             .iter()
-            .filter(|name| **name != FILE_VARIABLE)
+            .filter(|name| **name != FILE_VARIABLE && !is_other_cluster)
         {
             if let Some(value) = variable(name) {
                 let value = value
@@ -175,6 +183,7 @@ impl Profile {
     fn or(self, shared: Self) -> Self {
         let is_same_user = self.user.is_none() || shared.user.is_none() || self.user == shared.user;
         Self {
+            is_site_user: self.user.is_some(),
             endpoints: self.endpoints,
             cacert: self.cacert.or(shared.cacert),
             cert: self.cert.or(shared.cert),
@@ -232,7 +241,6 @@ mod tests {
         fs::write(&path, file).expect("written");
         let variables = [
             (FILE_VARIABLE, path.to_str().expect("UTF-8")),
-            ("KVORUM_ENDPOINTS", "other:1"),
             ("KVORUM_CACERT", "other.crt"),
             ("KVORUM_KEY", "me.key"),
         ];
@@ -244,12 +252,32 @@ mod tests {
             key: Some("me.key".into()),
             user: Some("ada".into()),
             password: Some(Password::Text("hush".into())),
+            is_site_user: false,
             sites: vec!["a".into(), "b".into()],
         };
         assert_eq!(read_site(&variables, Some("a")).expect("valid"), expected);
         assert_eq!(
             read_site(&variables, Some("b")).expect("valid").password,
             None
+        );
+
+        let staging = [
+            variables[0],
+            ("KVORUM_ENDPOINTS", "staging:1"),
+            ("KVORUM_USER", "root"),
+            ("KVORUM_PASSWORD", "other"),
+        ];
+        let site = read_site(&staging, Some("a")).expect("valid");
+        assert_eq!(
+            (site.user, site.password),
+            (expected.user, expected.password)
+        );
+
+        fs::write(&path, format!("endpoints = 'staging:1'\n{file}")).expect("written");
+        let site = read_site(&variables, Some("a")).expect("valid");
+        assert_eq!(
+            (site.user, site.password, site.cert),
+            (None, None, expected.cert)
         );
 
         let error = read_site(&variables, Some("c")).expect_err("unknown");

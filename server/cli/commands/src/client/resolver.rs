@@ -55,15 +55,25 @@ pub(super) fn read_profile(flags: &EndpointOptions) -> Result<Profile> {
     Profile::read(|name| std::env::var_os(name), flags.site.as_deref())
 }
 
-/// Returns the profile's user and password for one of etcdctl's commands, if the profile also has the endpoints.
-pub(crate) fn find_credentials(flags: &EndpointOptions) -> Option<Credentials> {
-    let profile = read_profile(flags).ok()?;
-    if flags.site.is_none() && (!flags.endpoints.is_empty() || profile.endpoints.is_none()) {
-        return None;
+/// Returns the profile's user and password for one of etcdctl's commands, if the profile also has the endpoints, and the
+/// command has no certificate of its own.
+pub(crate) fn find_credentials(flags: &EndpointOptions) -> Result<Option<Credentials>, String> {
+    if !flags.endpoints.is_empty() || flags.cert.is_some() {
+        return Ok(None);
     }
 
-    let user = profile.user.as_deref()?;
-    split_login(user, profile.password_of(user).ok()?.as_deref())
+    let find = || -> Result<_> {
+        let profile = read_profile(flags)?;
+        let Some(user) = profile
+            .user
+            .as_deref()
+            .filter(|_| profile.endpoints.is_some())
+        else {
+            return Ok(None);
+        };
+        Ok(split_login(user, profile.password_of(user)?.as_deref()))
+    };
+    find().map_err(|error| error_chain(&error))
 }
 
 /// Like [`find_endpoints`], with the error that etcdctl's commands expect.

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::Result;
+use kvorum_pki::safe_path;
 use kvorum_types::shell_quote;
 use serde_json::json;
 
@@ -19,12 +20,27 @@ pub(super) fn write_for_certificate(output: &OutputFiles, urls: &[String]) -> Re
     )
 }
 
+/// Returns `true` if the `client.toml` in `dir` refers to a file beside it.
+pub(super) fn names(dir: &Path, file: &str) -> bool {
+    let text = safe_path::read_to_string(&dir.join(FILE_NAME)).unwrap_or_default();
+    text.split(['"', '\'']).any(|string| string == file)
+}
+
 /// Writes the file unless it exists, because it may be another user's, or list sites. Returns a note on how to use it.
 pub(crate) fn write(dir: &Path, urls: &[String], values: &[(&str, &str)]) -> Result<String> {
     let path = dir.join(FILE_NAME);
     let quoted = shell_quote(&path.to_string_lossy());
     if path.symlink_metadata().is_ok() {
-        return Ok(format!("\n{quoted} exists already, and is unchanged.\n"));
+        let mut files = values
+            .iter()
+            .filter(|(key, _)| ["cert", "password-file"].contains(key));
+        return Ok(if files.any(|(_, file)| names(dir, file)) {
+            String::new()
+        } else {
+            format!(
+                "\n{quoted} is unchanged, and does not use these credentials. To get one that does, use another --out-dir.\n"
+            )
+        });
     }
 
     // JSON's strings and lists are valid TOML.

@@ -123,13 +123,16 @@ impl IssueArgs {
             path.exists().then(|| path.display().to_string())
         };
         let own_file = |extension| file(&format!("{}.{extension}", self.name));
+        let has_own_config = ["crt", "password"]
+            .iter()
+            .any(|extension| client_config::names(&dir, &format!("{}.{extension}", self.name)));
         let report = json!({
             "name": self.name,
             "cacert": file("ca.crt"),
             "cert": own_file("crt"),
             "key": own_file("key"),
             "password_file": own_file("password"),
-            "client_config": file(client_config::FILE_NAME),
+            "client_config": file(client_config::FILE_NAME).filter(|_| has_own_config),
         });
         self.json.render(&report, |_| text)
     }

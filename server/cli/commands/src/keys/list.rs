@@ -2,6 +2,9 @@
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
@@ -10,10 +13,12 @@ use kvorum_admin_api::queries::{KeysQuery, PrefixQuery};
 use kvorum_admin_api::{CommonPrefix, KeyListing, StorageUsage, base64, endpoints, format};
 use serde_json::json;
 
-use crate::client::EndpointArgs;
+use crate::client::{AdminClient, EndpointArgs};
 use crate::output::report::{JsonFlag, table};
 
 const PAGE_ENTRIES: i64 = 1000;
+/// The member reads every record under the prefix to measure the folders.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(3);
 
 const AFTER_HELP: &str = "\
 The size of a key is that of its value. Administrators also see the bytes of the 100 largest
@@ -52,13 +57,9 @@ impl ListArgs {
             listing.next_cursor = page.next_cursor;
         }
 
-        // Only a user who may read all keys may measure them, and the listing is useful without that.
-        let query = PrefixQuery {
-            prefix: None,
-            prefix64: query.prefix64,
-        };
-        let measure = || client.call(endpoints::GetStorageUsage, &query).ok();
-        let usage = (!listing.folders.is_empty()).then(measure).flatten();
+        let usage = (!listing.folders.is_empty())
+            .then(|| measure(client, query.prefix64))
+            .flatten();
         let bytes_of = |folder: &CommonPrefix| folder_bytes(usage.as_ref()?, folder);
 
         let mut report = serde_json::to_value(&listing)?;
@@ -67,6 +68,28 @@ impl ListArgs {
         }
         self.json.render(&report, |_| describe(&listing, bytes_of))
     }
+}
+
+/// Returns `None` for a user who may not read all keys, and if it takes too long. The listing is useful without it.
+fn measure(client: AdminClient, prefix64: Option<String>) -> Option<StorageUsage> {
+    let query = PrefixQuery {
+        prefix: None,
+        prefix64,
+    };
+    let (sender, receiver) = mpsc::channel();
+    let request = move || {
+        sender
+            .send(client.call(endpoints::GetStorageUsage, &query).ok())
+            .is_ok()
+    };
+    thread::Builder::new().spawn(request).ok()?;
+
+    receiver.recv_timeout(MEASURE_TIMEOUT).unwrap_or_else(|_| {
+        eprintln!(
+            "note: measuring the folders takes too long; for their bytes, list a smaller folder"
+        );
+        None
+    })
 }
 
 /// Returns `None` for a folder that is not among the largest.

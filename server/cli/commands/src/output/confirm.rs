@@ -30,10 +30,14 @@ pub(crate) struct YesFlag {
 impl YesFlag {
     /// Fails if the user is at a terminal and does not agree. Create the command's client first.
     pub(crate) fn ask(self, question: &str) -> Result<()> {
-        if io::stdin().is_terminal() && !self.is_set {
+        if self.should_ask() {
             ensure!(confirm(question)?, "nothing was changed");
         }
         Ok(())
+    }
+
+    pub(crate) fn should_ask(self) -> bool {
+        io::stdin().is_terminal() && !self.is_set
     }
 }
 

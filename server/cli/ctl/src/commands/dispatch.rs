@@ -157,7 +157,21 @@ fn execute<S: SnapshotExtension>(args: Vec<OsString>, resolver: Resolver) -> Res
             return handle_parse_error(&without_secrets(with_tip(error, &command, &args)));
         }
     };
-    check_variables(&command, &matches)?;
+
+    // The variables describe one cluster, so their credentials do not go with a flag that selects another.
+    let given = ctl.flags.without_connection_variables(&matches);
+    let ignores_variables = given.data_dir.is_some() || given.site.is_some();
+    check_variables(&command, &matches, ignores_variables)?;
+    if given.site.is_some() && !given.endpoints.is_empty() {
+        return Err(Failure::bad_args(
+            "--site and --endpoints both select a cluster: specify only one of them",
+        ));
+    }
+    let mut flags = if ignores_variables {
+        given.clone()
+    } else {
+        ctl.flags
+    };
 
     match ctl.verb {
         Verb::Version => return print(VERSION),
@@ -169,17 +183,11 @@ fn execute<S: SnapshotExtension>(args: Vec<OsString>, resolver: Resolver) -> Res
         _ => {}
     }
 
-    // The variables describe one cluster, so their credentials do not go with a flag that selects another.
-    let given = ctl.flags.without_connection_variables(&matches);
-    let mut flags = if given.data_dir.is_some() || given.site.is_some() {
-        given.clone()
-    } else {
-        ctl.flags
-    };
-
     let options = flags.endpoint_options();
     if flags.user.is_none()
-        && let Some((name, password)) = (resolver.find_credentials)(&options)
+        && flags.password.is_none()
+        && let Some((name, password)) =
+            (resolver.find_credentials)(&options).map_err(Failure::bad_args)?
     {
         (flags.user, flags.password) = (Some(name), Some(password));
     }

@@ -40,7 +40,7 @@ pub type FindEndpoints = fn(&EndpointOptions) -> Result<Vec<Endpoint>, Box<dyn s
 pub struct Resolver {
     pub find_endpoints: FindEndpoints,
     /// Returns the user and the password that belong to the selected cluster, for a command that has no user.
-    pub find_credentials: fn(&EndpointOptions) -> Option<Credentials>,
+    pub find_credentials: fn(&EndpointOptions) -> Result<Option<Credentials>, String>,
     /// Returns what the member on this host says about the cluster's health, if the options select that member and
     /// something is wrong. etcd's errors, such as "context deadline exceeded", name no cause.
     pub explain_failure: fn(&EndpointOptions) -> Option<String>,

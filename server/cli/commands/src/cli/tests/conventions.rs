@@ -14,7 +14,7 @@ const ACTIONS: &str = "accept admit completions convert-to-etcd create demo dism
 
 /// Last words of the commands that destroy something, and so ask first.
 const DESTRUCTIVE: &str =
-    "delete-prefix finalize force-single remove rename replace reset revoke rollback";
+    "delete-prefix finalize force-single remove rename replace reset restore revoke rollback";
 
 /// Words that would make a flag select another operation.
 const VERBS: &str = "add create delete finalize force-single list plan reissue remove renew restore revoke rollback show";
