@@ -12,14 +12,16 @@ const CALLS: [&str; 4] = [
     "memory().client()",
 ];
 
-const ALLOWED_FILES: [&str; 4] = [
+const ALLOWED_FILES: [&str; 5] = [
     // Downloads a backup, and reserves the memory for that.
-    "server/api/admin-http/src/backups/browse.rs",
+    "server/api/admin-http/src/backups/download.rs",
     // Replicates a session.
     "server/api/admin-http/src/login/flows.rs",
     // These two do the charging.
     "server/api/admin-http/src/state/accounts.rs",
     "server/api/admin-http/src/web/charged_body.rs",
+    // Closes the files of idle excerpts, whose requests have ended.
+    "server/operations/keys/src/store/past/excerpts.rs",
 ];
 
 #[test]

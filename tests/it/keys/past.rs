@@ -178,7 +178,7 @@ fn commands_continue_in_the_backups() {
         history.contains("deleted") && history.contains("created"),
         "{history}"
     );
-    let version = run(&member, "keys history /shop/mode --show 2");
+    let version = run(&member, "keys history /shop/mode --revision 2");
     assert_eq!(version.expect("is backed up").trim(), "mode: safe");
 
     let changes = run(&member, "keys changes /shop/").expect("is backed up");
@@ -207,7 +207,7 @@ fn commands_continue_in_the_backups() {
         denied.contains("An administrator may find") && !denied.contains("2-5"),
         "{denied}"
     );
-    let denied = as_app(&["keys", "history", "/shop/mode", "--show", "2"]);
+    let denied = as_app(&["keys", "history", "/shop/mode", "--revision", "2"]);
     assert!(denied.contains("compacted"), "{denied}");
 }
 

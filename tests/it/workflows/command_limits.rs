@@ -60,7 +60,7 @@ fn operations_accept_1000_exclusions_of_40_kib() {
         ("import new.yaml --overwrite", "1 changed"),
         (&rollback, "1 overwritten"),
         ("copy /shop/ /copy/ --prefix", "1 created"),
-        ("rename /shop/ /moved/ --prefix", "1 created"),
+        ("rename /shop/ /moved/ --prefix", "1 renamed"),
     ] {
         let run = |count| {
             succeeded(

@@ -328,7 +328,8 @@ async fn plan_needs_the_permissions_of_its_reads_and_writes() {
             );
         }
     }
-    let backup = json!({"key": name("/app/"), "is_prefix": true, "source": {"backup": "1"}});
+    let backup =
+        json!({"key": name("/app/"), "is_prefix": true, "source": {"backup": "timeline-1"}});
     assert_error(
         &browser.post(PLAN, backup).await,
         ErrorCode::Forbidden,

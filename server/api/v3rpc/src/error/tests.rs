@@ -109,7 +109,6 @@ fn manual_lists_each_limit() {
         ClientLimitError::OpenStreams(1),
         ClientLimitError::CallMemory,
         ClientLimitError::Memory,
-        ClientLimitError::Snapshots,
     ];
     // The limits of the CA concern administrators.
     let of_ca = Status::from(Error::Ca(kvorum_core::ca::CaError::TooMany));

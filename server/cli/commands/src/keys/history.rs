@@ -32,9 +32,9 @@ pub(crate) struct HistoryArgs {
     limit: u16,
     /// Print the value that the key had at this revision. JSON and Kubernetes objects are printed as YAML
     #[arg(long, value_name = "REVISION", value_parser = value_parser!(i64).range(1..), conflicts_with_all = ["before", "limit"])]
-    show: Option<i64>,
+    revision: Option<i64>,
     /// Print the value even if it is masked. This is recorded in the audit log
-    #[arg(long, requires = "show")]
+    #[arg(long, requires = "revision")]
     reveal: bool,
     #[command(flatten)]
     json: JsonFlag,
@@ -45,7 +45,7 @@ pub(crate) struct HistoryArgs {
 impl HistoryArgs {
     pub(super) fn run(self) -> Result<String> {
         let client = self.cluster.client()?.with_stale_warning();
-        if let Some(revision) = self.show {
+        if let Some(revision) = self.revision {
             return self.show_version(&client, revision);
         }
 

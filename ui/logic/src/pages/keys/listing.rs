@@ -59,6 +59,8 @@ pub fn from_backup(prefix: &[u8], revision: i64, page: BackupListing) -> KeyList
 
 #[cfg(test)]
 mod tests {
+    use kvorum_admin_api::KeySummary;
+
     use super::*;
 
     #[test]

@@ -60,7 +60,8 @@ fn reads_single_fields_of_protobuf() {
     assert_eq!(service.cluster_ips(), ["10.0.0.1", "fd00::1"]);
     assert_eq!(service.node_ports(), [30_080]);
 
-    assert!(!Object::read(&pod()).expect("an object").is_terminating());
+    let pod = stored("v1", "Pod", pod());
+    assert!(!Object::read(&pod).expect("an object").is_terminating());
     assert!(Object::read(br#"{"kind":"Pod","metadata":{"name":"manifest"}}"#).is_none());
 }
 
