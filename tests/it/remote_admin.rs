@@ -380,6 +380,7 @@ const APPLICATION: &[&str] = &[
     "FindRevision",
     "GetBulkChange",
     "GetChange",
+    "GetKey",
     "GetKeyHistory",
     "ImportKeys",
     "ListChanges",
