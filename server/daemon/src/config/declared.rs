@@ -19,9 +19,8 @@ use toml::de::DeTable;
 use super::error::{ConfigError, InvalidValue};
 use super::formation::read_secret;
 use super::parser::ConfigParser;
-use super::sources::{
-    APPLICATIONS, ConfigSource, NOTIFICATIONS, RawValue, USERS, json_of, line_of,
-};
+use super::sources::{APPLICATIONS, ConfigSource, NOTIFICATIONS, RawValue, USERS, json_of};
+use super::toml_file::line_of;
 use crate::host::file_owner::group_id;
 
 /// Stands in for the content of a file that is not read. It is valid as a URL, a token and a password.

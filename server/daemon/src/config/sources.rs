@@ -12,7 +12,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::error::{ConfigError, quote_setting, quote_value};
 use super::spelling::closest;
-use super::toml_file;
+use super::toml_file::{self, line_of};
 
 /// An unknown variable counts as a misspelled setting with up to one typo for this many letters.
 const LETTERS_PER_TYPO: usize = 4;
@@ -297,14 +297,6 @@ fn did_you_mean<'a>(typed: &str, known: impl Iterator<Item = &'a str>) -> String
         .max_by(|a, b| a.0.total_cmp(&b.0))
         .map(|(_, name)| format!("; did you mean {name}?"))
         .unwrap_or_default()
-}
-
-pub(super) fn line_of(text: &str, offset: usize) -> usize {
-    text.bytes()
-        .take(offset)
-        .filter(|byte| *byte == b'\n')
-        .count()
-        + 1
 }
 
 fn text_of(value: &DeValue<'_>) -> Option<String> {

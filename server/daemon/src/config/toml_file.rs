@@ -4,7 +4,13 @@ use std::collections::BTreeMap;
 
 use toml::de::{DeTable, DeValue};
 
-use super::sources::line_of;
+pub(super) fn line_of(text: &str, offset: usize) -> usize {
+    text.bytes()
+        .take(offset)
+        .filter(|byte| *byte == b'\n')
+        .count()
+        + 1
+}
 
 /// Returns the line and the cause of each syntax error. No cause quotes its line, which may have a secret.
 #[must_use]

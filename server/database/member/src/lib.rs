@@ -16,6 +16,7 @@ pub mod auth_tokens;
 mod cluster;
 mod cluster_key;
 mod console;
+mod deletions;
 pub mod duty;
 mod exit_reason;
 mod handle;

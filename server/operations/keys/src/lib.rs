@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`plan`] | rollback, import, copy and rename: compare with a source, preview, write |
 //! | [`bulk`] | operations of many transactions, one per user at a time |
+//! | [`views`] | the responses that have values |
 //! | [`values`] | how values are shown: masking, differences, JSON and Kubernetes objects |
 //! | [`store`] | reads and conditional writes with a user's permissions; start here |
 //! | [`inspect`] | reports on the store and its history, such as the list of changes |
@@ -21,3 +22,4 @@ pub mod plan;
 pub mod store;
 pub mod text;
 pub mod values;
+pub mod views;

@@ -7,7 +7,7 @@ use kvorum_admin_api::base64;
 use kvorum_admin_api::queries::{BackupKeysQuery, BackupViewQuery};
 use kvorum_keys::store::KeyStore;
 use kvorum_keys::store::past::BackupPoint;
-use kvorum_keys::values::views;
+use kvorum_keys::views;
 use kvorum_member::AdminError;
 
 use super::access::with_backups;

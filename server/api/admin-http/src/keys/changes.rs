@@ -3,7 +3,7 @@
 use kvorum_admin_api::changes::{ChangeCheck, ChangeDetail, ChangeList, RevisionRange};
 use kvorum_admin_api::queries::{ChangeCheckQuery, ChangeQuery, ChangesQuery};
 use kvorum_keys::store::key_range::KeyInterval;
-use kvorum_keys::values::views;
+use kvorum_keys::views;
 use kvorum_member::AdminError;
 use kvorum_types::Timestamp;
 

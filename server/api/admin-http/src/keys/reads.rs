@@ -8,7 +8,7 @@ use kvorum_admin_api::queries::{KeyQuery, KeysQuery, ValueQuery};
 use kvorum_admin_api::{ErrorCode, KeyDetail, KeyHistory, KeyListing};
 use kvorum_keys::text::quote;
 use kvorum_keys::values::masking::{key_mask, record_disclosure};
-use kvorum_keys::values::views;
+use kvorum_keys::views;
 use kvorum_member::{AdminError, ConnectionInfo};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::mvccpb::KeyValue;

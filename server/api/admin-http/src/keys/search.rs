@@ -6,7 +6,7 @@ use kvorum_admin_api::{KUBERNETES_PREFIX, KeyOutline, KeySearchPage};
 use kvorum_core::auth::AuthInfo;
 use kvorum_keys::store::KeyStore;
 use kvorum_keys::values::masking::key_mask;
-use kvorum_keys::values::views;
+use kvorum_keys::views;
 use kvorum_member::AdminError;
 
 use crate::backups::access::with_backups;

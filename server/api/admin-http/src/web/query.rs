@@ -14,7 +14,7 @@ use kvorum_keys::plan::ImportRequest;
 use kvorum_keys::store::input::not_empty;
 use kvorum_keys::store::input::positive_revision;
 use kvorum_keys::store::key_range::KeyInterval;
-use kvorum_keys::store::{HEAD_BYTES, PREVIEW_BYTES};
+use kvorum_keys::values::{HEAD_BYTES, PREVIEW_BYTES};
 use kvorum_member::AdminError;
 
 /// Maximum number of entries per page.

@@ -4,6 +4,5 @@
 
 pub(crate) mod actor;
 pub(crate) mod admin_error;
-mod deletions;
 pub(crate) mod queries;
 pub mod tables;

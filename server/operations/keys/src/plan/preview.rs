@@ -9,11 +9,12 @@ use kvorum_member::{AdminError, Error};
 use super::checks::Capacity;
 use super::compare::{Compared, Comparison, Difference};
 use crate::inspect::stamps;
-use crate::store::{KeyChange, PREVIEW_BYTES};
+use crate::store::KeyChange;
 use crate::text::{NAMED_KEY_BYTES, SHOWN_KEY_BYTES, truncate_utf8};
+use crate::values::PREVIEW_BYTES;
 use crate::values::difference::key_diff;
 use crate::values::structured::object::Object;
-use crate::values::views::render;
+use crate::views::render;
 
 /// Maximum number of listed keys for each action, and of those with an obstacle.
 const LISTED_KEYS: u64 = 200;

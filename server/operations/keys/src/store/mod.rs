@@ -37,14 +37,11 @@ use crate::inspect::record_cursor::RecordCursor;
 use crate::inspect::records::{HeldExcerpt, Records};
 use crate::inspect::{Inspector, RevisionAtTime};
 use crate::text::named_count;
+use crate::values::HEAD_BYTES;
 use bulk_status::BulkChanges;
 use key_range::KeyInterval;
 use past::{BackupAccess, Excerpts};
 
-/// Value size limit in listings and search results, in bytes.
-pub const PREVIEW_BYTES: usize = 120;
-/// Number of leading bytes of a value that a listing reads. Enough to identify a Kubernetes object.
-pub const HEAD_BYTES: usize = 768;
 /// Upper bounds of what the encoding adds to the key and value of a change, and to a transaction, in bytes.
 const CHANGE_OVERHEAD_BYTES: usize = 64;
 const TXN_OVERHEAD_BYTES: usize = 4096;

@@ -10,8 +10,8 @@ use similar::algorithms::{Capture, Replace, myers};
 use similar::group_diff_ops;
 
 use super::structured;
-use crate::store::PREVIEW_BYTES;
 use crate::text::truncate_utf8;
+use crate::values::PREVIEW_BYTES;
 
 /// Size of the largest Kubernetes object that a diff has as YAML, in bytes.
 const OBJECT_BYTES_MAX: usize = 32 * 1024;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::object::Object;
 use super::{Budget, Node, json, kubernetes};
-use crate::store::HEAD_BYTES;
+use crate::values::HEAD_BYTES;
 
 /// Size of the largest objects that are compared, in bytes.
 const COMPARED_BYTES_MAX: usize = 64 * 1024;

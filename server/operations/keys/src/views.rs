@@ -20,11 +20,11 @@ use crate::inspect::prefix_listing::KeyListingEntry;
 use crate::inspect::{prefix_listing, stamps};
 use crate::store::key_range::KeyInterval;
 use crate::store::past::BackupPoint;
-use crate::store::{HEAD_BYTES, KeyAt, KeyRevisions, KeyStore, PREVIEW_BYTES};
+use crate::store::{KeyAt, KeyRevisions, KeyStore};
 use crate::text::{named_count, shortened, truncate_utf8};
 use crate::values::difference::key_diff;
 use crate::values::masking::key_mask;
-use crate::values::structured;
+use crate::values::{HEAD_BYTES, PREVIEW_BYTES, structured};
 
 /// Value size limit in the detail view of a key, in bytes.
 const VALUE_BYTES: usize = 256 * 1024;
