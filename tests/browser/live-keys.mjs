@@ -143,7 +143,7 @@ await check("a rename says which keys it left behind", async () => {
   await button("Preview").click();
   await dialog.getByText("because of a lease: /old/session").waitFor();
   await button("Rename 1 key").click();
-  await dialog.getByText("Partly renamed: 1 created. 1 key keeps its old name: 1 because of a lease.").waitFor();
+  await dialog.getByText("Partly renamed: 1 renamed. 1 key keeps its old name: 1 because of a lease.").waitFor();
   await capture("rename");
   await kvorum(`lease revoke ${lease}`);
 });
