@@ -1,5 +1,5 @@
 #cloud-config
-# User data for every host of a site that runs Debian or Ubuntu. See "cloud-init" on the manual's page "A cluster from one file".
+# User data for every host of a site that runs Debian or Ubuntu. See "cloud-init" on the manual's page "Roll out to many sites".
 # Replace the names of the hosts, BOOTSTRAP_SECRET, PACKAGE_URL and PACKAGE_SHA256.
 
 write_files:

@@ -25,7 +25,7 @@ use kvorum_tests::skip::{can_unshare_or_skip, program_or_skip};
 use crate::client_libraries::{build_go, node_modules, python_with};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 26] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 25] = [
     "backup/s3.md",
     "commands.md",
     "console-tour.md",
@@ -40,7 +40,6 @@ const PAGES_WITHOUT_COMMANDS: [&str; 26] = [
     "health-checks.md",
     "index.md",
     "install.md",
-    "laptop.md",
     "limits.md",
     "members.md",
     "metrics.md",

@@ -16,12 +16,12 @@ block() {
 }
 
 install_package=$(block $manual/install.md '1. Install the package' console)
-create_secret=$(block $manual/declared-cluster.md 'Set up a site' console)
-start_member=$(block $manual/declared-cluster.md 'Set up a site' console 2)
-create_backup_keys=$(grep -o 'kvorum backup setup --recovery-key [^`]*' $manual/backup/set-up.md)
+create_secret=$(block $manual/declared-cluster.md 'Set up a site' console | grep -v backup)
+start_member=$(block $manual/declared-cluster.md 'Set up a site' console 2 | grep -v backup)
+create_backup_keys=$(block $manual/declared-cluster.md 'Set up a site' console | grep backup)
 install_credentials=$(block $manual/backup/set-up.md 'S3 credentials in a file' console)
 upgrade=$(block $manual/upgrade.md 'Upgrade the members' console)
-restore=$(block $manual/declared-cluster.md 'After all hosts have lost their data' console | grep restore)
+restore=$(block $manual/backup-and-recovery.md 'All hosts are lost' console 3)
 package_name=${install_package##* }
 healthy='kvorum status | tee /dev/stderr | grep "Healthy.*3 of 3 voters"'
 

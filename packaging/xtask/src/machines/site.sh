@@ -5,7 +5,7 @@
 # These hosts have no network share, and back up to S3 instead.
 start_from_readme=$(block README.md 'A site from one file' console | grep -v backup)
 start_shop=$(block $manual/declared-cluster.md 'Start an application' console)
-reload=$(block $manual/declared-cluster.md 'Start an application' console 2)
+reload=$(block $manual/declared-cluster.md 'Change the file' console 2)
 open_console=$(block $manual/security/console.md 'Open the console from the LAN' console)
 uninstall=$(block $manual/install.md Uninstall console)
 delete_remains=$(block $manual/install.md Uninstall console 2)
@@ -117,7 +117,7 @@ on kv1 "cd $clients; mv till till.saved; mkdir -m 700 /root/private; touch /root
 admin kv1 "$create_backup_keys"
 cp "$dir/kv1/root/recovery.key" "$dir/kv1/root/backup.key" "$files"
 {
-    block $manual/declared-cluster.md 'Applications, backups and notifications' toml | sed -n -e 's|/mnt/backups/kvorum|s3://backups/site|' -e '/^backup/p'
+    block $manual/declared-cluster.md 'Set up a site' toml | sed -n -e 's|/mnt/backups/kvorum|s3://backups/site|' -e '/^backup/p'
     cat "$files/kvorum.toml"
 } >"$dir/kvorum.toml"
 mv "$dir/kvorum.toml" "$files"

@@ -253,7 +253,7 @@ serve_webhook
 dpkg-deb --extract "$PREVIOUS_PACKAGE" "$dir/previous"
 (cd "$files" && PATH=$dir/previous/usr/bin:$PATH && eval "$create_backup_keys")
 {
-    block $manual/declared-cluster.md 'Applications, backups and notifications' toml | sed -n -e 's|/mnt/backups/kvorum|s3://backups/site|' -e '/^backup/p'
+    block $manual/declared-cluster.md 'Set up a site' toml | sed -n -e 's|/mnt/backups/kvorum|s3://backups/site|' -e '/^backup/p'
     block README.md 'A site from one file' toml | grep -v '^backup'
 } >"$files/kvorum.toml"
 
