@@ -8,10 +8,8 @@ use std::time::Duration;
 
 use kvorum_admin::queries::ClusterQueries;
 use kvorum_admin::{Admin, Executable, HealthResults, Notifications, ProcessInfo};
-use kvorum_admin_api::endpoints::{CreateSetupLink, KEY_COMMAND_ROUTES};
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
-use kvorum_admin_api::{Endpoint as _, OBSERVER_ROUTES};
-use kvorum_admin_http::Login;
+use kvorum_admin_http::{ExtraAccess, Login, paths_open_to};
 use kvorum_backup::{BackupService, Backups};
 use kvorum_core::MemberId;
 use kvorum_member::{ExitReason, Member, MemberHandle, arbiter};
@@ -73,9 +71,9 @@ pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExi
     let admin_api = AdminApi {
         router: Arc::default(),
         accounts: Arc::default(),
-        user_paths: KEY_COMMAND_ROUTES.map(|route| route.path).into(),
-        observer_paths: OBSERVER_ROUTES.map(|route| route.path).into(),
-        declared_user_paths: vec![CreateSetupLink::ROUTE.path],
+        user_paths: paths_open_to(ExtraAccess::KeyCommands),
+        observer_paths: paths_open_to(ExtraAccess::Observers),
+        declared_user_paths: paths_open_to(ExtraAccess::DeclaredUsers),
         runtime: runtime.handle().clone(),
     };
     let options = server_options(&settings, certificates.as_ref(), &admin_api)?;

@@ -41,6 +41,8 @@ mod web;
 
 pub use login::Login;
 pub use options::ConsoleOptions;
+pub use routes::rule::ExtraAccess;
+pub use routes::table::paths_open_to;
 
 use std::sync::Arc;
 

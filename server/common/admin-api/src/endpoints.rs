@@ -55,25 +55,6 @@ const PLAN_TIMEOUT_S: u64 = 600;
 /// The response follows the last key of the file.
 const IMPORT_TIMEOUT_S: u64 = 3600;
 
-/// The routes that `kvorum keys` needs. On the client port, only these admit users who are not administrators.
-pub const KEY_COMMAND_ROUTES: [Route; 15] = [
-    ApplyPlan::ROUTE,
-    AuditExport::ROUTE,
-    DeletePrefix::ROUTE,
-    DownloadValue::ROUTE,
-    ExportKeys::ROUTE,
-    FindRevision::ROUTE,
-    GetBulkChange::ROUTE,
-    GetChange::ROUTE,
-    GetKey::ROUTE,
-    GetKeyHistory::ROUTE,
-    ImportKeys::ROUTE,
-    ListChanges::ROUTE,
-    ListDeletions::ROUTE,
-    ListKeys::ROUTE,
-    PlanKeys::ROUTE,
-];
-
 endpoints! {
     // Sessions
     /// OpenAPI description of this API

@@ -92,7 +92,7 @@ pub use login::{
 pub use maintenance::{Alarm, CompactRequest, CompactionPlan, HistoryRetention};
 pub use member_report::{MemberReport, MemberResponse};
 pub use members::{ChangeMemberRequest, MemberAction, MemberProcess};
-pub use observer::{Audience, DECLARED_ROLE_PREFIX, OBSERVER_ROLE, OBSERVER_ROUTES};
+pub use observer::{Audience, DECLARED_ROLE_PREFIX, OBSERVER_ROLE};
 pub use overview::{
     ClusterActivity, FeatureLevelStatus, MemberIdentity, MemberRole, MemberStatus, MetricsSample,
     Overview, QuotaDisk, QuotaSource, RaftStatus, StoreStatus,

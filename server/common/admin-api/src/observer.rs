@@ -1,31 +1,12 @@
 //! Observers, who read the status, events, metrics and the list of backups, and no key.
 
-use crate::endpoints::{
-    GetAvailability, GetBackupOverview, GetMetricsHistory, GetOverview, GetStatus, ListDisks,
-    ListEvents, ListHealthChecks, ListLeaderChanges, ListMembers, ListProcesses,
-};
+use crate::Overview;
 use crate::health::{CheckName, hide_root_checks};
-use crate::{Endpoint as _, Overview, Route};
 
 /// Role that makes a user an observer. The server creates it when it is first granted.
 pub const OBSERVER_ROLE: &str = "kvorum:observer";
 /// Start of the name of the role that marks a user of the configuration file.
 pub const DECLARED_ROLE_PREFIX: &str = "declared:";
-
-/// Routes that admit an observer on every listener, whatever their access rule. Their responses to one name no key.
-pub const OBSERVER_ROUTES: [Route; 11] = [
-    GetAvailability::ROUTE,
-    GetBackupOverview::ROUTE,
-    GetMetricsHistory::ROUTE,
-    GetOverview::ROUTE,
-    GetStatus::ROUTE,
-    ListDisks::ROUTE,
-    ListEvents::ROUTE,
-    ListHealthChecks::ROUTE,
-    ListLeaderChanges::ROUTE,
-    ListMembers::ROUTE,
-    ListProcesses::ROUTE,
-];
 
 impl CheckName {
     /// Returns `true` if the detail of this check can have the name of a key.

@@ -2,10 +2,10 @@
 
 use axum::http::{HeaderValue, Method, header};
 use axum::response::Response;
-use kvorum_admin_api::endpoints::{CreateSetupLink, KEY_COMMAND_ROUTES};
-use kvorum_admin_api::{Endpoint as _, ErrorCode, Input, OBSERVER_ROUTES, Route};
+use kvorum_admin_api::ErrorCode;
 use kvorum_member::AdminError;
 
+use super::rule::ExtraAccess::{DeclaredUsers, KeyCommands, Observers};
 use super::rule::RouteAccess::{Administrator, Dashboard, Public, Root, Session, SignedIn, User};
 use super::table::RULES;
 use crate::error;
@@ -17,29 +17,31 @@ pub(crate) fn authorize(
     path: &str,
     caller: &ConsoleCaller,
 ) -> Result<(), AdminError> {
-    let access = |method: Method| {
+    let find = |method: Method| {
         let mut rules = RULES.iter();
-        let rule = rules.find(|rule| rule.route.path == path && rule.method() == method);
-        rule.map(|rule| rule.access)
+        rules.find(|rule| rule.route.path == path && rule.method() == method)
     };
-    let (get, post) = (access(Method::GET), access(Method::POST));
-    let required = match *method {
+    let (get, post) = (find(Method::GET), find(Method::POST));
+    let rule = match *method {
         Method::GET | Method::HEAD => get,
         Method::POST => post,
         _ => None,
     };
 
     // An anonymous client does not learn which routes exist.
-    let is_public = required.or(get).or(post) == Some(Public);
+    let is_public = rule
+        .or(get)
+        .or(post)
+        .is_some_and(|rule| rule.access == Public);
     let needs_sign_in = match caller {
         ConsoleCaller::Anonymous => !is_public,
-        ConsoleCaller::Idle(_) => !is_public && required != Some(Dashboard),
+        ConsoleCaller::Idle(_) => !is_public && rule.is_none_or(|rule| rule.access != Dashboard),
         _ => false,
     };
     if needs_sign_in {
         return Err(AdminError::new(ErrorCode::SignInRequired, "sign in first"));
     }
-    let Some(required) = required else {
+    let Some(rule) = rule else {
         return Err(match (get, post) {
             (None, None) => AdminError::new(
                 ErrorCode::NotFound,
@@ -49,22 +51,14 @@ pub(crate) fn authorize(
         });
     };
 
-    let is_one_of = |routes: &[Route]| {
-        let mut routes = routes.iter();
-        routes.any(|route| {
-            route.path == path && (route.input != Input::Get) == (method == Method::POST)
-        })
+    let is_admitted = match (rule.extra, caller) {
+        (Some(Observers), _) => caller.is_observer(),
+        (Some(KeyCommands), ConsoleCaller::Client(_)) => matches!(rule.access, SignedIn | User),
+        (Some(DeclaredUsers), ConsoleCaller::Client(client)) => client.is_declared,
+        _ => false,
     };
-    let denial = match (required, caller) {
-        _ if caller.is_observer() && is_one_of(&OBSERVER_ROUTES) => return Ok(()),
-        (SignedIn | User, ConsoleCaller::Client(_)) if is_one_of(&KEY_COMMAND_ROUTES) => {
-            return Ok(());
-        }
-        (_, ConsoleCaller::Client(client))
-            if client.is_declared && is_one_of(&[CreateSetupLink::ROUTE]) =>
-        {
-            return Ok(());
-        }
+    let denial = match (rule.access, caller) {
+        _ if is_admitted => return Ok(()),
         (_, ConsoleCaller::Client(_)) => "only administrators may do this",
         (Public | Session, ConsoleCaller::Administrator(..)) => {
             "sessions exist only on the console's port"

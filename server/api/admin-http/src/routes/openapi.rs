@@ -15,7 +15,7 @@ use utoipa::openapi::{
 use utoipa::{PartialSchema, ToSchema};
 
 use crate::routes::docs::{RouteDocs, Schemas};
-use crate::routes::rule::{RouteAccess, RouteRule};
+use crate::routes::rule::{ExtraAccess, RouteAccess, RouteRule};
 
 const DESCRIPTION: &str = "The API behind the console and the kvorum command. The member's Unix socket `admin.sock` \
     serves it to root and the member's user. The client port serves it to an administrator certificate, or to the token \
@@ -177,7 +177,7 @@ fn operation(rule: &RouteRule, mut docs: RouteDocs, has_login: bool) -> PathItem
             "Requires a session if login is enabled. Responses that contain keys require read permission for them."
         }
         RouteAccess::User => "Requires a user whose roles grant access to the keys.",
-        RouteAccess::Root if kvorum_admin_api::OBSERVER_ROUTES.contains(&rule.route) => {
+        RouteAccess::Root if rule.extra == Some(ExtraAccess::Observers) => {
             "Requires the root role or the observer role."
         }
         RouteAccess::Root => "Requires the root role.",

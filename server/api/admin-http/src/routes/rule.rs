@@ -9,7 +9,7 @@ use axum::http::{Method, Uri};
 use axum::response::Response;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use kvorum_admin_api::endpoints::KEY_COMMAND_ROUTES;
+
 use kvorum_admin_api::{Endpoint, ErrorCode, Input, Route};
 use kvorum_member::request_memory::RequestMemory;
 use kvorum_member::{AdminError, Admission, ConnectionInfo, ConnectionProgress};
@@ -47,6 +47,18 @@ pub(crate) enum RouteAccess {
     Administrator,
 }
 
+/// Users whom a route admits although its access rule does not. On the client port, they are the only ones besides
+/// administrators.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExtraAccess {
+    /// Any user on the client port, for `kvorum keys`. The store checks the user's permissions.
+    KeyCommands,
+    /// Observers, on every listener. The response must name no key for them.
+    Observers,
+    /// Declared users on the client port.
+    DeclaredUsers,
+}
+
 /// What a handler reads or changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reach {
@@ -75,6 +87,7 @@ type Serve =
 pub(crate) struct RouteRule {
     pub(crate) route: Route,
     pub(crate) access: RouteAccess,
+    pub(super) extra: Option<ExtraAccess>,
     pub(super) docs: fn(&Route) -> RouteDocs,
     body_bytes_max: fn(&ConsoleState) -> usize,
     /// True if the handler changes nothing but the audit log, so that it can be dropped and started again.
@@ -111,6 +124,7 @@ where
     RouteRule {
         route: E::ROUTE,
         access,
+        extra: None,
         docs: |route| E::Response::describe(route).query::<E::Request>(),
         body_bytes_max: |_| 0,
         is_read_only: E::ROUTE.input == Input::Get,
@@ -152,6 +166,7 @@ where
     RouteRule {
         route: E::ROUTE,
         access,
+        extra: None,
         docs: |route| E::Response::describe(route).body::<E::Request>(),
         body_bytes_max: |_| FORM_BYTES_MAX,
         is_read_only: false,
@@ -187,6 +202,14 @@ async fn confirm(
 }
 
 impl RouteRule {
+    /// Also admits these users.
+    pub(super) fn also(self, users: ExtraAccess) -> Self {
+        Self {
+            extra: Some(users),
+            ..self
+        }
+    }
+
     /// Changes the size limit of the JSON body.
     pub(super) fn accepting(self, body_bytes_max: fn(&ConsoleState) -> usize) -> Self {
         Self {
@@ -247,7 +270,7 @@ impl RouteRule {
         // Uploads wait in the line of the bulk operations.
         let needs_slot = !caller.is_root()
             && self.route.input != Input::Upload
-            && KEY_COMMAND_ROUTES.contains(&self.route);
+            && self.extra == Some(ExtraAccess::KeyCommands);
         let slot = if needs_slot {
             let slot = account.slots.acquire(connection).await;
             Some(slot.map_err(|error| AdminError::unavailable(error.to_string()))?)

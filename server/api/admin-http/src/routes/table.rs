@@ -14,6 +14,7 @@ use kvorum_member::AdminError;
 
 use super::handler::Reply;
 use super::openapi;
+use super::rule::ExtraAccess::{self, DeclaredUsers, KeyCommands, Observers};
 use super::rule::RouteAccess::{Administrator, Dashboard, Public, Root, Session, SignedIn, User};
 use super::rule::{RouteRule, with_body, with_query};
 use crate::call::Call;
@@ -44,6 +45,13 @@ pub(super) fn router(console: Arc<ConsoleState>) -> Router {
     api.with_state(console)
 }
 
+/// Returns the paths that admit these users. The client port rejects their other requests before they reach a router.
+#[must_use]
+pub fn paths_open_to(users: ExtraAccess) -> Vec<&'static str> {
+    let open = RULES.iter().filter(|rule| rule.extra == Some(users));
+    open.map(|rule| rule.route.path).collect()
+}
+
 async fn openapi_document(Call { console, .. }: Call, _: Empty) -> Result<Response, AdminError> {
     let document = openapi::document(&RULES, console.gate.cookie_name().as_deref());
     document.reply().await
@@ -59,7 +67,7 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_body(SignInByCertificate, Public, sessions::sign_in_by_certificate),
     with_body(CheckSetupLink, Public, sessions::set_up_check),
     with_body(CompleteSetup, Public, sessions::set_up),
-    with_body(CreateSetupLink, Administrator, sessions::create_setup_link),
+    with_body(CreateSetupLink, Administrator, sessions::create_setup_link).also(DeclaredUsers),
     with_body(SignOut, Public, sessions::sign_out),
     with_body(ChangePassword, Session, sessions::change_password),
 
@@ -78,25 +86,25 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_body(RotateCa, Root, admin::ca::rotate),
 
     // Health and metrics
-    with_query(GetStatus, Root, health::status),
-    with_query(GetOverview, Dashboard, overview::overview),
-    with_query(ListHealthChecks, Dashboard, health::list),
+    with_query(GetStatus, Root, health::status).also(Observers),
+    with_query(GetOverview, Dashboard, overview::overview).also(Observers),
+    with_query(ListHealthChecks, Dashboard, health::list).also(Observers),
     with_body(DismissAdvice, Root, health::dismiss),
     with_query(StreamOverview, Dashboard, overview::events),
-    with_query(GetMetricsHistory, Dashboard, history::history),
-    with_query(ListEvents, Dashboard, timeline::list),
-    with_query(ListLeaderChanges, Dashboard, timeline::leaders),
-    with_query(GetAvailability, Dashboard, timeline::availability),
+    with_query(GetMetricsHistory, Dashboard, history::history).also(Observers),
+    with_query(ListEvents, Dashboard, timeline::list).also(Observers),
+    with_query(ListLeaderChanges, Dashboard, timeline::leaders).also(Observers),
+    with_query(GetAvailability, Dashboard, timeline::availability).also(Observers),
     with_query(GetStorageUsage, SignedIn, history::prefixes),
     with_query(ListSlowRequests, SignedIn, history::slow),
     with_query(GetTraffic, SignedIn, traffic::traffic),
-    with_query(ListDisks, SignedIn, history::disk),
+    with_query(ListDisks, SignedIn, history::disk).also(Observers),
     with_query(ListLogLines, Root, process_reports::log),
     with_query(DownloadSupportBundle, Root, process_reports::support_bundle),
 
     // Members
-    with_query(ListMembers, Root, members::list),
-    with_query(ListProcesses, SignedIn, members::processes),
+    with_query(ListMembers, Root, members::list).also(Observers),
+    with_query(ListProcesses, SignedIn, members::processes).also(Observers),
     with_body(AddMember, Root, admin::members::add),
     with_body(ReplaceMember, Root, admin::members::replace),
     with_body(UpdateMember, Root, admin::members::update),
@@ -120,7 +128,7 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_query(GetSetupProgress, Root, users::setup_progress),
 
     // Backups
-    with_query(GetBackupOverview, Root, backups::handlers::overview),
+    with_query(GetBackupOverview, Root, backups::handlers::overview).also(Observers),
     with_body(TestBackupTarget, Root, backups::handlers::test).accepting(|_| backups::handlers::TEST_BYTES_MAX),
     with_body(GenerateRecoveryKey, Root, backups::handlers::recovery_key),
     with_body(RequestBackup, Root, backups::handlers::snapshot),
@@ -144,27 +152,27 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_query(DownloadSnapshot, Root, snapshots::download),
 
     // Keys
-    with_query(ListKeys, SignedIn, reads::keys),
+    with_query(ListKeys, SignedIn, reads::keys).also(KeyCommands),
     with_query(SearchKeys, SignedIn, search::search),
     with_query(GetKeyOutline, SignedIn, search::outline),
-    with_query(FindRevision, SignedIn, revisions::revision),
-    with_query(ExportKeys, SignedIn, export::export),
-    with_query(AuditExport, SignedIn, export_audit::audit),
-    with_query(GetBulkChange, SignedIn, bulk::status),
+    with_query(FindRevision, SignedIn, revisions::revision).also(KeyCommands),
+    with_query(ExportKeys, SignedIn, export::export).also(KeyCommands),
+    with_query(AuditExport, SignedIn, export_audit::audit).also(KeyCommands),
+    with_query(GetBulkChange, SignedIn, bulk::status).also(KeyCommands),
     with_body(StopBulkChange, User, bulk::stop),
-    with_body(DeletePrefix, User, bulk::delete),
-    with_query(ListDeletions, SignedIn, deletions::deletions),
-    with_body(PlanKeys, User, plan::preview).accepting(writes::body_bytes_max).read_only(),
-    with_body(ApplyPlan, User, plan::apply).accepting(writes::body_bytes_max),
-    with_query(ImportKeys, User, plan::import),
-    with_query(ListChanges, SignedIn, changes::list),
-    with_query(GetChange, SignedIn, changes::entry),
+    with_body(DeletePrefix, User, bulk::delete).also(KeyCommands),
+    with_query(ListDeletions, SignedIn, deletions::deletions).also(KeyCommands),
+    with_body(PlanKeys, User, plan::preview).also(KeyCommands).accepting(writes::body_bytes_max).read_only(),
+    with_body(ApplyPlan, User, plan::apply).also(KeyCommands).accepting(writes::body_bytes_max),
+    with_query(ImportKeys, User, plan::import).also(KeyCommands),
+    with_query(ListChanges, SignedIn, changes::list).also(KeyCommands),
+    with_query(GetChange, SignedIn, changes::entry).also(KeyCommands),
     with_query(CheckChanges, SignedIn, changes::check),
-    with_query(GetKey, SignedIn, reads::key),
+    with_query(GetKey, SignedIn, reads::key).also(KeyCommands),
     with_body(PutKey, User, writes::put).accepting(writes::body_bytes_max),
     with_body(DeleteKey, User, writes::delete).accepting(writes::body_bytes_max),
-    with_query(DownloadValue, SignedIn, reads::value),
-    with_query(GetKeyHistory, SignedIn, reads::history),
+    with_query(DownloadValue, SignedIn, reads::value).also(KeyCommands),
+    with_query(GetKeyHistory, SignedIn, reads::history).also(KeyCommands),
 
     // Leases and watches
     with_query(ListLeases, SignedIn, leases::list),
