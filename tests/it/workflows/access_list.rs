@@ -99,6 +99,29 @@ fn lists_every_way_in_until_it_is_ended() {
 }
 
 #[test]
+fn shows_the_last_use_of_a_password() {
+    let dir = TestDir::new("access-password");
+    let member = Member::plain(&dir).flag("--bcrypt-cost=4").started();
+    for line in [
+        "user add root:root",
+        "user grant-role root root",
+        "user add idle:idle",
+        "auth enable",
+        "put k v --user root:root",
+    ] {
+        run(&member, line);
+    }
+
+    let last_use = |name| {
+        let password = entry(&member, name)["credentials"][0].clone();
+        assert_eq!(password["kind"], "password", "{password}");
+        password["last_used_unix_s"].as_i64()
+    };
+    until(|| last_use("root").ok_or("the last use is unknown"));
+    assert_eq!(last_use("idle"), None);
+}
+
+#[test]
 fn shows_where_a_key_is_declared_and_its_use_on_any_member() {
     let dir = TestDir::new("access-declared");
     let mut keygen = Host::LOCAL.kvorum(&["admin", "keygen", "carol", "--access=administrator"]);

@@ -152,7 +152,7 @@ pub struct AccessCredential {
     pub expires_unix_s: Option<i64>,
     /// True if its holder or a member can extend the access.
     pub is_renewable: bool,
-    /// Latest connection with this key in the last day.
+    /// Latest connection with this key in the last day. For a password, the latest request of the last day, or sign-in.
     pub last_used_unix_s: Option<i64>,
 }
 

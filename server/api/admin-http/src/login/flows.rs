@@ -136,7 +136,7 @@ impl Gate {
         self.require_accepted(user)?;
 
         let detail = match via {
-            LoginMethod::Password => "by password",
+            LoginMethod::Password => kvorum_admin::access_list::BY_PASSWORD,
             LoginMethod::SetupLink => "by setup link",
             LoginMethod::Certificate(_) => "by certificate",
             LoginMethod::DeclaredKey(_) => "by the link of a declared key",

@@ -46,20 +46,25 @@ fn of_accounts(member: &MemberHandle, reports: &Reports) -> Held {
     let mut held = Held::new();
     for user in store.users() {
         let name = String::from_utf8_lossy(&user.name);
-        let mut add = |kind, hosts| {
+        let mut add = |kind, hosts, last_used_unix_s| {
             let credential = AccessCredential {
                 kind,
                 hosts,
+                last_used_unix_s,
                 ..AccessCredential::default()
             };
             held.push((name.to_string(), credential));
         };
 
         if is_usable_password(&user.password) {
-            add(CredentialKind::Password, Vec::new());
+            add(
+                CredentialKind::Password,
+                Vec::new(),
+                reports.last_use_of_password(&name),
+            );
         }
         if !accepting.is_empty() {
-            add(CredentialKind::ExternalCertificate, accepting.clone());
+            add(CredentialKind::ExternalCertificate, accepting.clone(), None);
         }
     }
     held

@@ -18,6 +18,9 @@ use reports::Reports;
 
 pub use pending::accept;
 
+/// Detail of the audit event of a sign-in with a password.
+pub const BY_PASSWORD: &str = "by password";
+
 /// Returns the list. Without a quorum, it is the last known one.
 pub async fn list(admin: &Admin) -> AccessList {
     let is_stale = !admin.catch_up().await;

@@ -8,6 +8,7 @@ use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::AuditEvent;
 use kvorum_types::Timestamp;
 
+use super::BY_PASSWORD;
 use crate::context::Admin;
 use crate::queries::{self, access::AccessReport};
 
@@ -18,6 +19,8 @@ pub(super) struct Reports {
     pub(super) unreachable_members: Vec<String>,
     /// Time of each actor's latest successful event, in Unix seconds.
     audited: BTreeMap<String, i64>,
+    /// Time of each user's latest sign-in with a password, in Unix seconds.
+    signed_in: BTreeMap<String, i64>,
     /// Deletions of users and applications.
     deletions: Vec<AuditEvent>,
 }
@@ -34,6 +37,7 @@ impl Reports {
         }
 
         let mut audited = BTreeMap::new();
+        let mut signed_in = BTreeMap::new();
         let mut deletions = Vec::new();
         let console = admin.member.console();
         for event in console
@@ -42,11 +46,16 @@ impl Reports {
         {
             // The newest event comes first.
             audited.entry(event.actor.clone()).or_insert(unix_s(event));
-            if matches!(
-                AuditOperation::from_name(&event.operation),
-                Some(AuditOperation::UserDeleted | AuditOperation::ApplicationDeleted)
-            ) {
-                deletions.push(event.clone());
+            match AuditOperation::from_name(&event.operation) {
+                Some(AuditOperation::UserSignedIn) if event.detail == BY_PASSWORD => {
+                    signed_in
+                        .entry(event.actor.clone())
+                        .or_insert(unix_s(event));
+                }
+                Some(AuditOperation::UserDeleted | AuditOperation::ApplicationDeleted) => {
+                    deletions.push(event.clone());
+                }
+                _ => {}
             }
         }
 
@@ -54,6 +63,7 @@ impl Reports {
             members,
             unreachable_members,
             audited,
+            signed_in,
             deletions,
         }
     }
@@ -72,12 +82,23 @@ impl Reports {
         uses.max().copied()
     }
 
-    /// Returns the last request or audited event under a name, in Unix seconds. Those of a deleted user do not count for a
-    /// later one of that name.
+    /// Returns the last request or audited event under a name, in Unix seconds.
     pub(super) fn last_use_of_name(&self, name: &str) -> Option<i64> {
         let reports = self.members.iter();
         let requests = reports.filter_map(|(_, report)| report.users.get(name));
-        let latest = *requests.chain(self.audited.get(name)).max()?;
+        self.latest_use(name, requests.chain(self.audited.get(name)))
+    }
+
+    /// Returns the last request or sign-in with a user's password, in Unix seconds.
+    pub(super) fn last_use_of_password(&self, name: &str) -> Option<i64> {
+        let reports = self.members.iter();
+        let requests = reports.filter_map(|(_, report)| report.passwords.get(name));
+        self.latest_use(name, requests.chain(self.signed_in.get(name)))
+    }
+
+    /// Returns the latest of `uses`. Those of a deleted user do not count for a later one of that name.
+    fn latest_use<'a>(&self, name: &str, uses: impl Iterator<Item = &'a i64>) -> Option<i64> {
+        let latest = *uses.max()?;
 
         let mut deletions = self.deletions.iter();
         let is_inherited =

@@ -24,6 +24,9 @@ pub(crate) struct AccessReport {
     pub(crate) keys: BTreeMap<String, i64>,
     /// Last successful request of each user in Unix seconds.
     pub(crate) users: BTreeMap<String, i64>,
+    /// Like `users`, for the requests that a password has authenticated. 0.6.0 does not send it.
+    #[serde(default)]
+    pub(crate) passwords: BTreeMap<String, i64>,
 }
 
 impl AccessReport {
@@ -33,12 +36,21 @@ impl AccessReport {
         let keys = authenticator.flat_map(|authenticator| authenticator.last_connections(now));
         let keys = keys.map(|(digest, time)| (HEXLOWER.encode(&digest), time.unix_s()));
 
-        let mut users = BTreeMap::new();
+        let (mut users, mut passwords) = (BTreeMap::new(), BTreeMap::new());
         let instances = [member.telemetry().instances().report()];
         for instance in merge(&instances, &|_, _| None, now.unix_ms()) {
-            if let Some(unix_ms) = instance.last_success_unix_ms {
-                let latest: &mut i64 = users.entry(instance.user).or_default();
+            let Some(unix_ms) = instance.last_success_unix_ms else {
+                continue;
+            };
+            let record = |uses: &mut BTreeMap<String, i64>| {
+                let latest = uses.entry(instance.user.clone()).or_default();
                 *latest = Timestamp::from_unix_ms(unix_ms).unix_s().max(*latest);
+            };
+
+            record(&mut users);
+            // An instance with a certificate of the operator's CA has no key ID either.
+            if instance.certificate.is_none() && !process.host.has_external_users {
+                record(&mut passwords);
             }
         }
 
@@ -49,6 +61,7 @@ impl AccessReport {
             is_console_open: process.console_url.is_some() && process.login_url.is_none(),
             keys: keys.collect(),
             users,
+            passwords,
         }
     }
 }
