@@ -45,6 +45,9 @@ pub(super) struct Record {
     pub(super) watchers: u64,
     /// Last time at which it was accepted, sent a request or disconnected; `None` if it was only ever rejected.
     pub(super) connected_ms: Option<i64>,
+    /// Time at which its latest connection was accepted. Members of 0.6.0 do not send it.
+    #[serde(default)]
+    pub(super) opened_ms: Option<i64>,
     /// Time of its last login with a password.
     pub(super) logged_in_ms: Option<i64>,
     pub(super) requests: RequestRate,
@@ -100,6 +103,7 @@ impl Record {
 
     pub(super) fn connect(&mut self, now_ms: i64) {
         self.connections += 1;
+        self.opened_ms = Some(now_ms);
         self.connected_ms = Some(now_ms);
         self.connection.succeed(now_ms);
     }

@@ -232,12 +232,14 @@ fn flood_evicts_neither_working_nor_failing_instances() {
 }
 
 #[test]
-fn abandoned_handshakes_are_listed_unless_a_served_program_has_exited() {
+fn abandoned_handshakes_are_listed_unless_the_host_got_a_connection() {
     let mut table = Table::default();
     table.row(id("server", 1), 0).record.lock().connect(0);
+    table.row(id("shared", 3), 0).record.lock().connect(0);
     for now_ms in [10_000, 20_000, 30_000] {
         visit(&mut table, id("script", 2), now_ms);
-        for host in [1, 2] {
+        visit(&mut table, id("shared", 3), now_ms);
+        for host in [1, 2, 3] {
             table.add_unidentified(
                 address(host),
                 UnidentifiedReason::HandshakeAbandoned,

@@ -113,10 +113,12 @@ pub fn merge_unidentified(reports: &[InstanceReport], now_unix_ms: i64) -> Vec<U
 
     merged.retain(|(address, reason), client| {
         let harmless_since: fn(&Record) -> Option<i64> = match reason {
-            // A short-lived program dials all members, and exits as soon as one has served it.
-            UnidentifiedReason::HandshakeAbandoned => {
-                |record| record.connected_ms.filter(|_| record.connections == 0)
-            }
+            // A client dials all members, and drops the others as soon as one has served it. One with the wrong CA gets no
+            // connection at all.
+            UnidentifiedReason::HandshakeAbandoned => |record| {
+                let exited_ms = record.connected_ms.filter(|_| record.connections == 0);
+                record.opened_ms.max(exited_ms)
+            },
             // Most clients log in again only when their token is rejected as expired.
             UnidentifiedReason::InvalidToken => |record| record.logged_in_ms,
             _ => return true,
