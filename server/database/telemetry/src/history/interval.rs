@@ -24,7 +24,7 @@ pub(crate) struct SecondTotals {
     pub(crate) errors: [u64; STATUS_CODE_NAMES.len()],
     pub(crate) read: LatencyCounts,
     pub(crate) cpu_us: u64,
-    /// Time in which tasks of the host waited for a CPU and for I/O; `None` if the kernel does not report it.
+    /// Time in which the member waited for a CPU, and tasks of its host for I/O; `None` if the kernel does not report it.
     pub(crate) stalled_us: Option<[u64; 2]>,
     /// Bytes received and sent.
     pub(crate) client_bytes: [u64; 2],

@@ -1,6 +1,7 @@
 //! Memory, CPU time and disk writes of this process, and the pressure on its host, from the operating system.
 
-use std::fs;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt as _;
 
 use nix::sys::resource::{UsageWho, getrusage};
 use rustix::param::page_size;
@@ -45,6 +46,54 @@ pub(crate) fn stalled_us() -> Option<[u64; 2]> {
             .find_map(|path| parse_stalled_us(&fs::read_to_string(path).ok()?))
     };
     Some([read("cpu")?, read("io")?])
+}
+
+/// Measures how long the threads that commit writes wait for a CPU. The pressure on the host cannot tell that: it hides a
+/// member that is throttled among many cores, and includes the waits of other programs.
+#[derive(Debug, Default)]
+pub(crate) struct CpuWait {
+    /// The scheduler's statistics of each thread, and its total wait at the last reading.
+    threads: Vec<(File, u64)>,
+    has_searched: bool,
+}
+
+impl CpuWait {
+    /// Returns the longest wait of a thread since the last call, in microseconds; `None` if the kernel does not count it.
+    pub(crate) fn take_us(&mut self) -> Option<u64> {
+        if !std::mem::replace(&mut self.has_searched, true) {
+            let files = open_thread_statistics().into_iter();
+            self.threads = Vec::from_iter(files.filter_map(|file| {
+                let total_us = waited_us(&file)?;
+                Some((file, total_us))
+            }));
+        }
+
+        let waits = self.threads.iter_mut().filter_map(|(file, before_us)| {
+            let total_us = waited_us(file)?;
+            Some(total_us.saturating_sub(std::mem::replace(before_us, total_us)))
+        });
+        waits.max()
+    }
+}
+
+fn open_thread_statistics() -> Vec<File> {
+    let threads = fs::read_dir("/proc/self/task").into_iter().flatten();
+    let open = |thread: fs::DirEntry| {
+        let name = fs::read_to_string(thread.path().join("comm")).ok()?;
+        let path = matches!(name.trim_end(), "replica" | "log").then(|| thread.path())?;
+        File::open(path.join("schedstat")).ok()
+    };
+    threads.flatten().filter_map(open).collect()
+}
+
+fn waited_us(statistics: &File) -> Option<u64> {
+    let mut text = [0; 64];
+    let length = statistics.read_at(&mut text, 0).ok()?;
+
+    // The time on a CPU comes first. It is 0 if the kernel collects no statistics.
+    let mut fields = str::from_utf8(&text[..length]).ok()?.split(' ');
+    fields.next().filter(|ran_ns| *ran_ns != "0")?;
+    Some(fields.next()?.parse::<u64>().ok()? / 1000)
 }
 
 /// Returns the total of the line `some`, which counts the time in which at least one task waited.

@@ -9,7 +9,7 @@ use kvorum_types::Timestamp;
 
 use super::History;
 use super::interval::{Gauges, SecondTotals};
-use super::process_usage::{cpu_time_us, stalled_us, written_bytes};
+use super::process_usage::{CpuWait, cpu_time_us, stalled_us, written_bytes};
 use crate::metrics::MemberMetrics;
 
 /// What the peer transport has measured.
@@ -23,13 +23,19 @@ pub struct PeerTraffic {
 
 /// Remembers the counters of the previous sample.
 #[derive(Debug)]
-pub struct Sampler(Counters);
+pub struct Sampler {
+    counters: Counters,
+    cpu_wait: CpuWait,
+}
 
 impl Sampler {
     /// Starts counting from the current totals.
     #[must_use]
     pub fn new(metrics: &MemberMetrics, peers: &PeerTraffic) -> Self {
-        Self(Counters::read(metrics, peers))
+        Self {
+            counters: Counters::read(metrics, peers),
+            cpu_wait: CpuWait::default(),
+        }
     }
 
     /// Adds what has happened since the previous call to the history, as the second that ends at `end`.
@@ -42,9 +48,14 @@ impl Sampler {
         end: Timestamp,
     ) {
         let now = Counters::read(metrics, peers);
-        let before = std::mem::replace(&mut self.0, now);
+        let before = std::mem::replace(&mut self.counters, now);
 
-        let second = take_totals(history, metrics, peers, before, now);
+        let mut second = take_totals(history, metrics, peers, before, now);
+        if let (Some([cpu_us, _]), Some(own_us)) = (&mut second.stalled_us, self.cpu_wait.take_us())
+        {
+            *cpu_us = own_us;
+        }
+
         history
             .recorder
             .lock()
