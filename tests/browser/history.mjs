@@ -85,13 +85,14 @@ export async function checkHistory(browser, base, out) {
   await check("shows slow requests and a row for each disk", async () => {
     await page.goto(`${base}/metrics/latency`);
     const row = page.getByRole("row").filter({ hasText: "Put app/config/web" });
-    await row.getByText("WAL fsync 410 ms, replication 80.0 ms").waitFor();
+    await row.getByText("log write 410 ms, replication 80.0 ms").waitFor();
+    await row.getByText("2 KiB").waitFor();
     await row.getByText("root, 10.0.0.7:51234").waitFor();
     await page.goto(`${base}/storage/disks`);
     await page.getByRole("region", { name: "Disk usage by member" }).getByRole("meter").first().waitFor();
     const verdict = page.getByRole("region", { name: "Verdict" });
-    // The mock has a day of metrics, in which the database has grown by 100 MiB, and 248 MiB are left.
-    await verdict.getByText(/At the growth of the last 24 hours, the quota will be full in about \d+ (hours|days)/).waitFor();
+    await verdict.getByText("At the growth of the last 24 hours, the quota will be full in about 2 days.").waitFor();
+    await page.locator(".chart", { hasText: "Database size" }).locator(".legend", { hasText: "quota" }).waitFor();
   });
 
   await check("shares the cursor across charts", async () => {
@@ -315,6 +316,7 @@ function slowRequest(unix_ms) {
     range_end: null,
     client: { address: "10.0.0.7:51234", user: "root", user_agent: "grpc-go/1.71.1" },
     duration_ms: 492,
+    bytes: 2048,
     stages: { waiting: 1, log_sync: 410, replication: 80, apply: 1 },
     error: null,
   };
@@ -337,6 +339,7 @@ function diskReport(db_mib) {
     is_low: false,
     disk_used_bytes: 60_000 * MIB,
     data_dir_bytes: (db_mib + 156) * MIB,
+    forecast: { recorded_s: 86_400, quota: { full_in_s: 200_000, period_s: 86_400, is_imminent: true }, has_risen: false },
   };
 }
 

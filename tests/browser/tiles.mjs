@@ -185,7 +185,7 @@ await check("a few slow writes determine the p99 of the whole range", async () =
   await screenshot("busy");
   expectBetween("the p99", millis((await read("Commit latency")).value), BUSY.delayMs, Infinity);
   expectBetween("the p99 of a", millis(await memberRow(page, "a").innerText()), BUSY.delayMs, Infinity);
-  return page.getByText(/CPU .*pressure/).innerText();
+  return page.getByText(/^Writes are slow/).innerText();
 });
 for (const watch of busy.watches) watch.kill();
 

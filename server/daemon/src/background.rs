@@ -6,6 +6,8 @@ use kvorum_admin::declared_users::DeclaredUsers;
 use kvorum_admin::health::forced_recovery::RecoveryCompletion;
 use kvorum_admin::history_exchange::HistoryExchange;
 use kvorum_admin::notifications::HealthPings;
+use kvorum_admin::queries::deliveries::WatchSaver;
+use kvorum_admin::rejected_writes::RejectionRecorder;
 use kvorum_admin::sections::Sections;
 use kvorum_admin::{Admin, health, notifications, queries, unsaved_changes};
 use kvorum_member::auto_compaction::{CompactionForDisk, ScheduledCompaction};
@@ -59,6 +61,8 @@ pub(crate) fn start(
 
     // Health and history.
     spawn(member, OutageRecorder::new(admin.clone()));
+    spawn(member, RejectionRecorder);
+    spawn(member, WatchSaver::default());
     spawn(member, HistoryExchange::new(admin.clone()));
     spawn(member, DismissalExpiry::new(admin.clone()));
     if let Some(heartbeat) = settings.health_ping.clone() {

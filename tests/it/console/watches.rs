@@ -237,3 +237,22 @@ fn frozen_client_is_behind_on_one_small_change_until_it_reads_again() {
     let delivered = ["127.0.0.2 delivered", "127.0.0.3 delivered"];
     frozen.block_on(wait_for_deliveries(&mut browser, &delivered));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
+async fn restarted_member_still_lists_an_instance_that_has_not_returned() {
+    let dir = TestDir::new("console-saved-watches");
+    let mut server = member_with_login(&dir).flag("--log-level=debug").started();
+    let _watch = watch(&server, "127.0.0.3:0").await;
+    server.wait_log(|line| line.contains("saved the list of watching instances"));
+    server.kill();
+    server.start();
+
+    let mut browser = Browser::new(&server);
+    let setup = json!({"code": setup_code(&server), "password": PASSWORD});
+    assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
+
+    let writer = server.rpc().await;
+    writer.call(put("app/a", "1")).await.expect("written");
+    wait_for_deliveries(&mut browser, &["127.0.0.3 gone before it"]).await;
+}

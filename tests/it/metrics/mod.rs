@@ -307,7 +307,10 @@ async fn manual_lists_every_metric() {
     let types = exported
         .lines()
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
-    let mut expected = BTreeSet::from(["kvorum_client_certificate_expiry_timestamp_seconds"]);
+    let mut expected = BTreeSet::from([
+        "kvorum_application_share_used_ratio",
+        "kvorum_client_certificate_expiry_timestamp_seconds",
+    ]);
     for (name, kind) in types {
         let cell = format!("| {kind} |");
         let row = documented.get(name);

@@ -52,6 +52,25 @@ fn power_failure_is_listed_explained_and_notified() {
 }
 
 #[test]
+fn status_keeps_the_time_in_which_writes_were_rejected() {
+    let dir = TestDir::new("rejected-writes");
+    let member = Member::plain(&dir)
+        .flag("--quota-backend-bytes=53248")
+        .started();
+    wait_for(&member, &["status"], &["No outage in", "Space (unknown)"]);
+
+    let _ = member.run_cli(&["put", "large", &"x".repeat(60_000)]);
+    wait_for(&member, &["status"], &["so far: quota exceeded"]);
+
+    until(|| succeeded(&member.run_cli(&["alarm", "disarm"])));
+    wait_for(
+        &member,
+        &["status"],
+        &["writes rejected once", "s: quota exceeded"],
+    );
+}
+
+#[test]
 #[ignore = "slow tier: long"]
 fn lost_quorum_names_its_hosts() {
     const CAUSE: &str = "no quorum, because m0 and m1 were unavailable";

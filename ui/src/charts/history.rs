@@ -9,7 +9,6 @@ use kvorum_ui_logic::charts::chart_span::{ChartSpan, FROM, TO, replace_parameter
 use kvorum_ui_logic::charts::history::SpanHistory;
 use kvorum_ui_logic::charts::lines::{Line, Members};
 use kvorum_ui_logic::charts::plot::TimeRange;
-use kvorum_ui_logic::charts::pressure::Slowdown;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::{use_location, use_navigate};
@@ -37,8 +36,6 @@ pub(crate) struct HistoryContext {
     pub(crate) latest: Memo<Option<Arc<SpanHistory>>>,
     /// Displayed time range.
     pub(crate) time: Memo<TimeRange>,
-    /// Pressure on the hosts, if writes were slow in that range.
-    pub(crate) slowdown: Memo<Option<Slowdown>>,
     /// Outages and downtime of the last 14 days, refreshed with the history.
     pub(crate) availability: Memo<Option<Arc<Availability>>>,
     /// Selects the range between two Unix times in seconds, or returns to the preset. Adds to the browser's history.
@@ -111,10 +108,6 @@ impl HistoryContext {
             time: Memo::new(move |_| {
                 latest.with(|latest| latest.as_deref().map(SpanHistory::time).unwrap_or_default())
             }),
-            slowdown: Memo::new(move |_| {
-                let (latest, member) = (latest.get()?, member.get());
-                Slowdown::find(&latest.response, member.as_deref())
-            }),
             availability: response(availability),
             zoom: zoom_callback(),
         };
@@ -122,15 +115,20 @@ impl HistoryContext {
         history
     }
 
-    /// Derives a value from the selected members of the latest response. It is the default until the first one arrives.
+    /// Returns the latest response, unless it is for another span. A dimmed chart may outlast its span, but no number may.
+    pub(crate) fn current(self) -> Option<Arc<SpanHistory>> {
+        let span = self.span.get();
+        self.latest.get().filter(|latest| latest.span == span)
+    }
+
+    /// Derives a value from the selected members of the [`Self::current`] response. It is the default without one.
     pub(crate) fn select<T>(self, pick: fn(Members<'_>) -> T) -> Memo<T>
     where
         T: Default + PartialEq + Send + Sync + 'static,
     {
         Memo::new(move |_| {
             let member = self.member.get();
-            let latest = self.latest.get();
-            latest.map_or_else(T::default, |latest| {
+            self.current().map_or_else(T::default, |latest| {
                 pick(Members::new(&latest.response, member.as_deref()))
             })
         })

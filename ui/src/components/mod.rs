@@ -29,7 +29,7 @@ pub(crate) use author::author_badge;
 pub(crate) use breadcrumbs::Breadcrumbs;
 pub(crate) use charts::{
     Chart, FormerLeadershipBar, HeatmapChart, HistoryCharts, LeaderTerms, LeadershipBar,
-    MemberTabs, PressureNotice, RangeNotice, SpanTabs, TimeAxis, ZoomNotice, leader_marks,
+    MemberTabs, RangeNotice, SlownessNotice, SpanTabs, TimeAxis, ZoomNotice, leader_marks,
 };
 pub(crate) use code_block::{CodeBlock, with_code};
 pub(crate) use copy_button::CopyButton;

@@ -96,7 +96,8 @@ fn tables(report: &TrafficReport) -> Vec<DataTable> {
 
     let rows = |entries: &[TrafficEntry], row: fn(&TrafficEntry) -> TableRow| {
         let rows = entries.iter().map(row);
-        rows.chain(unattributed_row(report)).collect()
+        let rest = [rest_row(report.rest(entries)), unattributed_row(report)];
+        rows.chain(rest.into_iter().flatten()).collect()
     };
 
     let clients = DataTable {
@@ -116,8 +117,8 @@ fn tables(report: &TrafficReport) -> Vec<DataTable> {
     let prefixes = DataTable {
         title: "Top prefixes".to_owned(),
         notes: vec![
-            "A request is counted under the prefix of its first key. Watch events are counted only in the table of \
-             clients".to_owned(),
+            "A request is counted under the prefix of its first key. Watch events and requests without a key are \
+             under Other".to_owned(),
         ],
         columns: &[
             "Prefix",
@@ -131,6 +132,12 @@ fn tables(report: &TrafficReport) -> Vec<DataTable> {
         empty: "No key requests are recorded for this time range.".to_owned(),
     };
     vec![clients, prefixes]
+}
+
+/// The traffic that no row has, so that the rows add up to the total.
+fn rest_row(rates: TrafficRates) -> Option<TableRow> {
+    let subject = Cell::Text("Other".to_owned(), "the rest of the total".to_owned());
+    (rates != TrafficRates::default()).then(|| row("*".to_owned(), subject, rates, Cell::text("")))
 }
 
 /// The traffic of members that cannot report their clients.

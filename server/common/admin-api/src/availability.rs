@@ -1,4 +1,4 @@
-//! Whether the site was down: its outages, and the downtime of each host.
+//! Whether the site was down: its outages, the times in which it rejected writes, and the downtime of each host.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,8 +19,53 @@ pub struct Availability {
     pub until_unix_ms: u64,
     /// Periods in which the cluster accepted no writes, oldest first. An ordinary failover is too short to be one.
     pub outages: Vec<Outage>,
-    /// Current members, by name, so that a host keeps its record when it is replaced.
+    /// Current members and then removed ones, by name, so that a host keeps its record when it is replaced.
     pub hosts: Vec<HostAvailability>,
+    /// Periods in which the cluster worked, but rejected the writes of all clients, oldest first.
+    #[serde(default)]
+    pub rejections: Vec<WriteRejection>,
+}
+
+/// A period in which the cluster rejected the writes of all clients. It is stored as JSON in the replicated state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct WriteRejection {
+    /// Start, in Unix milliseconds.
+    pub start_unix_ms: u64,
+    /// End, in Unix milliseconds; `None` if it continues.
+    pub end_unix_ms: Option<u64>,
+    /// The reason, as a phrase such as "quota exceeded".
+    pub reason: String,
+}
+
+impl WriteRejection {
+    /// Returns its start and its end, which is `now_ms` while it continues.
+    #[must_use]
+    pub fn period(&self, now_ms: u64) -> (u64, u64) {
+        let end_ms = self.end_unix_ms.unwrap_or(now_ms);
+        (self.start_unix_ms, end_ms.max(self.start_unix_ms))
+    }
+
+    /// Returns a line such as "Writes rejected for 3 min: quota exceeded".
+    #[must_use]
+    pub fn describe(&self, now_ms: u64) -> String {
+        let (start_ms, end_ms) = self.period(now_ms);
+        format!(
+            "Writes rejected for {}{}: {}",
+            format::short_duration(end_ms - start_ms),
+            self.end_unix_ms.map_or(" so far", |_| ""),
+            self.reason
+        )
+    }
+}
+
+/// An outage or a [`WriteRejection`], as it is listed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Interruption {
+    /// Start and end, in Unix milliseconds.
+    pub period: (u64, u64),
+    /// Its duration and cause.
+    pub text: String,
 }
 
 /// A period in which the cluster accepted no writes.
@@ -74,6 +119,9 @@ pub struct HostAvailability {
     pub since_unix_ms: u64,
     /// Periods in which it was stopped or unreachable, oldest first.
     pub down: Vec<Downtime>,
+    /// Time since which no member has had this name, in Unix milliseconds; `None` for a current member.
+    #[serde(default)]
+    pub removed_unix_ms: Option<u64>,
 }
 
 /// A period in which a host was stopped or unreachable.
@@ -90,7 +138,7 @@ impl Availability {
     /// Returns one line such as "Down twice in 14 days, for 3 min 7 s".
     #[must_use]
     pub fn summary(&self) -> String {
-        let confirmed = self.summarize_confirmed();
+        let confirmed = self.summarize_confirmed() + &self.summarize_rejections();
         match self.outages.iter().find(|outage| outage.is_unconfirmed) {
             Some(outage) => format!(
                 "{confirmed}; this member has had no quorum for {}",
@@ -98,6 +146,39 @@ impl Availability {
             ),
             None => confirmed,
         }
+    }
+
+    /// Returns the outages and the rejections, oldest first.
+    #[must_use]
+    pub fn interruptions(&self) -> Vec<Interruption> {
+        let now_ms = self.until_unix_ms;
+        let outages = self.outages.iter().map(|outage| Interruption {
+            period: outage.period(now_ms),
+            text: outage.describe(),
+        });
+        let rejections = self.rejections.iter().map(|rejection| Interruption {
+            period: rejection.period(now_ms),
+            text: rejection.describe(now_ms),
+        });
+
+        let mut all = Vec::from_iter(outages.chain(rejections));
+        all.sort_by_key(|interruption| interruption.period);
+        all
+    }
+
+    /// Returns a clause such as "; writes rejected once, for 3 min", or nothing.
+    fn summarize_rejections(&self) -> String {
+        if self.rejections.is_empty() {
+            return String::new();
+        }
+
+        let periods = (self.rejections.iter()).map(|one| one.period(self.until_unix_ms));
+        let total_ms = periods.map(|(start_ms, end_ms)| end_ms - start_ms).sum();
+        format!(
+            "; writes rejected {}, for {}",
+            describe_count(self.rejections.len()),
+            format::short_duration(total_ms)
+        )
     }
 
     /// Summarizes the outages that are known to have affected the whole cluster.
@@ -110,9 +191,7 @@ impl Availability {
         let times = match outages().count() {
             0 if !self.outages.is_empty() => return format!("No confirmed outage in {period}"),
             0 => return format!("No outage in {period}"),
-            1 => "once".to_owned(),
-            2 => "twice".to_owned(),
-            count => format!("{count} times"),
+            count => describe_count(count),
         };
 
         let known = || outages().filter_map(|outage| outage.duration_ms);
@@ -133,6 +212,17 @@ impl Availability {
 }
 
 impl Outage {
+    /// Returns its start and its end. An ongoing one lasts until `now_ms`, and one of unknown duration is a moment.
+    #[must_use]
+    pub fn period(&self, now_ms: u64) -> (u64, u64) {
+        let end_ms = (self.start_unix_ms).saturating_add(self.duration_ms.unwrap_or(0));
+        if self.is_ongoing {
+            (self.start_unix_ms, end_ms.max(now_ms))
+        } else {
+            (self.start_unix_ms, end_ms)
+        }
+    }
+
     /// Returns a line such as "Down for 2 min 14 s: no quorum, because b and c were unavailable".
     #[must_use]
     pub fn describe(&self) -> String {
@@ -219,8 +309,17 @@ impl OutageCause {
     }
 }
 
+fn describe_count(count: usize) -> String {
+    match count {
+        1 => "once".to_owned(),
+        2 => "twice".to_owned(),
+        count => format!("{count} times"),
+    }
+}
+
 /// Formats a duration in milliseconds that may be unknown, or only an upper bound.
-pub(crate) fn describe_duration(duration_ms: Option<u64>, is_upper_bound: bool) -> String {
+#[must_use]
+pub fn describe_duration(duration_ms: Option<u64>, is_upper_bound: bool) -> String {
     match duration_ms {
         None => "an unknown time".to_owned(),
         // Rounded up, so that it remains a bound.

@@ -24,7 +24,7 @@ pub struct Deliveries {
     pub ranges: Vec<WatchedRange>,
     /// False if a member has not responded, or has more watches than it reports.
     pub is_complete: bool,
-    /// Shortest uptime of a member, in milliseconds. It knows no watch that has ended before.
+    /// Shortest uptime of a member, in milliseconds. Of the watches before that, it knows only those on ranges that it had saved.
     pub known_ms: u64,
 }
 
@@ -78,7 +78,7 @@ pub struct WatchingInstance {
     pub is_lagging: bool,
     /// Size of the responses that wait on the member, in bytes.
     pub buffered_bytes: u64,
-    /// Time since its watch has ended, in milliseconds; `None` while it watches. A member forgets this when it restarts.
+    /// Time since its watch has ended, in milliseconds; `None` while it watches.
     pub gone_ms: Option<u64>,
     /// The reports of its file exporters for this prefix.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

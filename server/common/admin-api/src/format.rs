@@ -129,6 +129,17 @@ pub fn duration(ms: u64) -> String {
     }
 }
 
+/// Formats an estimate in seconds in one unit, such as `3 hours`.
+#[must_use]
+pub fn rough_duration(seconds: u64) -> String {
+    let (unit_s, one, many) = match seconds {
+        ..3600 => (60, "minute", "minutes"),
+        3600..172_800 => (3600, "hour", "hours"),
+        _ => (86_400, "day", "days"),
+    };
+    plural(((seconds + unit_s / 2) / unit_s).max(1), one, many)
+}
+
 /// Formats a possibly short duration: in milliseconds below one second, with tenths below ten seconds.
 #[must_use]
 pub fn short_duration(ms: u64) -> String {

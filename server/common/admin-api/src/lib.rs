@@ -43,12 +43,14 @@ mod secret;
 pub mod settings;
 mod status;
 mod users;
+mod verdict;
 mod watches;
 mod workflows;
 
 pub use assessment::explain;
 pub use assessment::health;
 pub use assessment::quorum;
+pub use assessment::slowness;
 pub use assessment::space;
 pub use backups::BackupReport;
 pub use bulk::{
@@ -68,10 +70,10 @@ pub use endpoint::{Download, Endpoint, Events, Input, Route, STALE_HEADER};
 pub use error::{ErrorBody, ErrorCode};
 pub use event::OverviewEvent;
 pub use history::{
-    ClientOrigin, CommitStages, DiskReport, ErrorRate, HistoryPoint, HistoryResponse, Latency,
-    LatencyQuantiles, LeaderChange, LeaderChangeCause, NetworkRates, PrefixUsage, Pressure, Rate,
-    RequestRates, RoundTrip, STATUS_CODE_NAMES, Series, SlowRequest, StorageUsage, TrafficEntry,
-    TrafficRates, TrafficReport, UnreachableMember, events,
+    ClientOrigin, CommitStages, DiskReport, ErrorRate, Forecast, HistoryPoint, HistoryResponse,
+    Latency, LatencyQuantiles, LeaderChange, LeaderChangeCause, NetworkRates, PrefixUsage,
+    Pressure, Rate, RequestRates, RoundTrip, STATUS_CODE_NAMES, Series, SlowRequest, SpaceSample,
+    StorageUsage, TrafficEntry, TrafficRates, TrafficReport, Trend, UnreachableMember, events,
 };
 pub use keys::mask::{KUBERNETES_PREFIX, KeyMask};
 pub use keys::{
@@ -104,6 +106,7 @@ pub use users::{
     AccessDecision, AccessResponse, GrantedAccess, KeyPermission, KeyRange, RolePermission,
     RoleSummary, UserChange, UserSummary, UsersResponse,
 };
+pub use verdict::{Finding, Verdict};
 pub use watches::{CancelWatchRequest, WatchClient, WatchReport, WatchSummary};
 pub use workflows::{applications, instances, recovery, upgrade};
 

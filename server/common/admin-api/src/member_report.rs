@@ -71,6 +71,16 @@ impl<T> MemberReport<T> {
         }
     }
 
+    /// Returns the member's name, or its ID if it has never started.
+    #[must_use]
+    pub fn label(&self) -> String {
+        if self.member_name.is_empty() {
+            format!("member {}", self.member_id)
+        } else {
+            self.member_name.clone()
+        }
+    }
+
     /// Returns the report, if there is one.
     #[must_use]
     pub const fn report(&self) -> Option<&T> {

@@ -200,8 +200,8 @@ impl MemberAction {
         }
         if !quorum.is_met() {
             return Some(format!(
-                "No changes are possible without a quorum: {} first. If that is impossible, see \"Recover from a lost \
-                 majority\" in the manual.",
+                "No changes are possible without a quorum: {} first. If that is impossible, see \"A majority is \
+                 lost\" in the manual.",
                 return_advice(&overview.members)
             ));
         }

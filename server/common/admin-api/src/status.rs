@@ -6,6 +6,7 @@ use crate::assessment::health::HealthSummary;
 use crate::availability::Availability;
 use crate::backups::BackupReport;
 use crate::overview::Overview;
+use crate::verdict::Finding;
 
 /// Response of `GetStatus`: the cluster as one member sees it, after a new evaluation of the health checks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -18,6 +19,12 @@ pub struct StatusReport {
     /// Outages and downtime; `None` until a reachable member has seen the cluster work.
     #[serde(default)]
     pub availability: Option<Availability>,
+    /// Whether the disks and the quota will last; `None` from a member of 0.6.0.
+    #[serde(default)]
+    pub space: Option<Finding>,
+    /// Whether the writes of the last minute were slow, and why; `None` from a member of 0.6.0.
+    #[serde(default)]
+    pub latency: Option<Finding>,
     /// Members, Raft status, health checks and statistics.
     #[serde(flatten)]
     pub overview: Overview,

@@ -19,7 +19,7 @@ pub struct WatchReport {
     pub lagging: u64,
     /// Up to 100 clients that have watches or have opened some within the last minute, those furthest behind first.
     pub clients: Vec<WatchClient>,
-    /// Up to 300 groups of watches: the lagging ones, then the largest. The rest are only counted in `total`.
+    /// Up to 300 groups of watches: the lagging ones, then the busiest. The rest are only counted in `total`.
     pub watches: Vec<WatchSummary>,
 }
 

@@ -1,5 +1,7 @@
 //! The telemetry of one member.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use kvorum_admin_api::SlowRequest;
 use kvorum_core::MemberId;
 use parking_lot::Mutex;
@@ -19,6 +21,7 @@ use crate::metrics::{MemberMetrics, MetricsSnapshot};
 pub struct Telemetry {
     metrics: MemberMetrics,
     collector: Mutex<MetricsCollector>,
+    was_gathered: AtomicBool,
     history: History,
     local_checks: LocalChecks,
     traffic: Traffic,
@@ -35,6 +38,7 @@ impl Telemetry {
         Self {
             metrics: MemberMetrics::new(registry),
             collector: Mutex::new(MetricsCollector::new(registry, member)),
+            was_gathered: AtomicBool::new(false),
             history,
             local_checks: LocalChecks::default(),
             traffic: Traffic::default(),
@@ -57,7 +61,13 @@ impl Telemetry {
         // The lock is held until the registry has been read, so that no scrape sees another's half-updated gauges.
         let collector = self.collector.lock();
         collector.refresh(snapshot);
+        self.was_gathered.store(true, Ordering::Relaxed);
         self.metrics.registry.gather()
+    }
+
+    /// Returns `true` if the metrics were gathered since the last call, so that someone uses the expensive ones.
+    pub fn take_was_gathered(&self) -> bool {
+        self.was_gathered.swap(false, Ordering::Relaxed)
     }
 
     /// Returns the recorded metrics and leader changes.

@@ -19,7 +19,7 @@ use kvorum_telemetry::history::availability::{
 };
 
 use crate::context::Admin;
-use crate::queries;
+use crate::{queries, rejected_writes};
 
 /// The finished pauses, oldest first.
 const RECORD: Record<Vec<Pause>> = Record::json("outages");
@@ -191,21 +191,37 @@ pub(crate) fn recorded(admin: &Admin) -> Vec<Pause> {
     let console = admin.member.console();
     let mut pauses = RECORD.get(&console).ok().flatten().unwrap_or_default();
 
-    // A backup has the record of the original cluster, without the disaster that followed.
+    let restored_ms = restored_unix_ms(admin);
+    pauses.retain(|pause| pause.end_unix_ms >= restored_ms);
+    pauses
+}
+
+/// Returns the time of the last restore, or 0. A backup has the records of the original cluster, without the disaster that
+/// followed.
+fn restored_unix_ms(admin: &Admin) -> u64 {
+    let console = admin.member.console();
     let mut events = console.events(u64::MAX);
     let restore = events.find(|event| event.operation == AuditOperation::ClusterRestored.as_str());
     let restored_ms = restore.map_or(0, |event| event.unix_ms);
     if restored_ms <= admin.member.time().now.unix_ms() {
-        pauses.retain(|pause| pause.end_unix_ms >= restored_ms.unsigned_abs());
+        restored_ms.unsigned_abs()
+    } else {
+        0
     }
-    pauses
 }
 
 /// Returns the last 14 days; `None` if no reachable member has seen the cluster work yet.
 pub async fn report(admin: &Admin) -> Option<Availability> {
     let testimony = query_voters(admin).await;
     let pauses = all_pauses(admin, &testimony);
-    merge_availability(&testimony, pauses, &host_names(admin))
+    let mut availability = merge_availability(&testimony, pauses, &host_names(admin))?;
+
+    let (since_ms, restored_ms) = (availability.since_unix_ms, restored_unix_ms(admin));
+    availability.rejections = rejected_writes::recorded(&admin.member);
+    availability.rejections.retain(|rejection| {
+        rejection.start_unix_ms >= restored_ms && rejection.period(u64::MAX).1 >= since_ms
+    });
+    Some(availability)
 }
 
 /// Returns the pauses of the cluster, oldest first. The last one may be ongoing.

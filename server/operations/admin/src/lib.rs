@@ -23,6 +23,7 @@ pub mod password;
 mod process;
 pub mod queries;
 pub mod recovery;
+pub mod rejected_writes;
 mod rejection;
 mod removal;
 pub mod sections;

@@ -1,18 +1,27 @@
 //! Status of the cluster and its backups. Needs no quorum.
 
 use kvorum_admin_api::health::summarize;
-use kvorum_admin_api::{BackupReport, MemberReport, StatusReport};
+use kvorum_admin_api::{
+    BackupReport, HistoryResponse, MemberReport, StatusReport, slowness, space,
+};
 use kvorum_settings::BACKUP_TARGET;
+use kvorum_types::Timestamp;
 
 use crate::context::Admin;
 use crate::queries::ClusterQueries;
 use crate::{availability, queries};
 
-/// Evaluates the health checks again, and returns them with the overview, the availability and the state of the backups.
+/// Period whose writes are judged, in seconds.
+const LATENCY_SPAN_S: u64 = 60;
+
+/// Evaluates the health checks again, and returns them with the overview, the availability, the verdicts on the space and the
+/// latency, and the state of the backups.
 pub async fn report(admin: &Admin) -> StatusReport {
     // Concurrently, because each query to an unresponsive member takes the full timeout.
-    let (responses, availability, ()) = tokio::join!(
+    let (responses, disks, history, availability, ()) = tokio::join!(
         admin.queries.query_all(queries::Backups),
+        admin.queries.query_all(queries::Disk),
+        recent_history(&admin.queries),
         availability::report(admin),
         admin.process.health.refresh()
     );
@@ -27,7 +36,26 @@ pub async fn report(admin: &Admin) -> StatusReport {
         health: summarize(&overview),
         backups,
         availability,
+        space: Some(space::verdict(&disks, &overview.checks)),
+        latency: Some(slowness::diagnose(&history, None).finding),
         overview,
+    }
+}
+
+async fn recent_history(members: &ClusterQueries) -> HistoryResponse {
+    let end_unix_s = Timestamp::now().unsigned_s();
+    let query = queries::History {
+        end_unix_s,
+        span_s: LATENCY_SPAN_S,
+        since_unix_s: 0,
+    };
+
+    let reports = members.query_all(query).await.into_iter();
+    HistoryResponse {
+        end_unix_s,
+        step_s: 1,
+        members: Vec::from_iter(reports.map(|report| report.map(|(_, points)| points))),
+        unreachable: Vec::new(),
     }
 }
 

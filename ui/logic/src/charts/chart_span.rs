@@ -54,6 +54,14 @@ impl Default for ChartSpan {
 }
 
 impl ChartSpan {
+    /// Returns `true` if a time lies in this span. One that follows the current time has no end, because an event can be newer
+    /// than the charts, which end at `now_ms`.
+    pub fn contains(self, unix_ms: u64, now_ms: u64) -> bool {
+        let end_ms = self.end_unix_s.map(|unix_s| unix_s * 1000);
+        let start_ms = end_ms.unwrap_or(now_ms).saturating_sub(self.seconds * 1000);
+        (start_ms..=end_ms.unwrap_or(u64::MAX)).contains(&unix_ms)
+    }
+
     /// Returns an absolute range. One that is too short or too long keeps its end.
     pub fn between(from_unix_s: u64, to_unix_s: u64) -> Self {
         Self {

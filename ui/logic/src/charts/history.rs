@@ -3,7 +3,7 @@
 use kvorum_admin_api::{HistoryPoint, HistoryResponse, MemberReport, MemberResponse};
 
 use crate::charts::chart_span::{ChartSpan, PRESETS};
-use crate::charts::lines::{is_offline, member_name};
+use crate::charts::lines::is_offline;
 use crate::charts::plot::TimeRange;
 
 /// Shortest range that is displayed for a cluster that has just started, in seconds.
@@ -163,7 +163,7 @@ fn is_unreachable(history: &HistoryResponse, member: &MemberReport<Vec<HistoryPo
 pub fn missing<T>(reports: &[MemberReport<T>]) -> Vec<(String, String)> {
     let reason = |report: &MemberReport<T>| match &report.response {
         MemberResponse::Report(_) => None,
-        MemberResponse::Missing(reason) => Some((member_name(report), reason.clone())),
+        MemberResponse::Missing(reason) => Some((report.label(), reason.clone())),
     };
     reports.iter().filter_map(reason).collect()
 }

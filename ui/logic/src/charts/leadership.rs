@@ -2,7 +2,6 @@
 
 use kvorum_admin_api::{LeaderChange, LeaderChangeCause};
 
-use crate::charts::chart_span::ChartSpan;
 use crate::charts::plot::TimeRange;
 use crate::sort::sort_by;
 
@@ -34,14 +33,6 @@ pub fn leaders(changes: &[LeaderChange], time: TimeRange) -> Vec<String> {
     sort_by(&mut names, String::cmp);
     names.dedup();
     names
-}
-
-/// Returns `true` if a change lies in the selected span. One that follows the current time has no end, because a change can be
-/// newer than the charts, which end at `now_ms`.
-pub fn is_in_span(change: &LeaderChange, span: ChartSpan, now_ms: u64) -> bool {
-    let end_ms = span.end_unix_s.map(|unix_s| unix_s * 1000);
-    let start_ms = end_ms.unwrap_or(now_ms).saturating_sub(span.seconds * 1000);
-    (start_ms..=end_ms.unwrap_or(u64::MAX)).contains(&change.unix_ms)
 }
 
 /// Returns the left edge and the width of a period in percent, or `None` if it is outside the range.
@@ -83,6 +74,7 @@ pub const fn kind(cause: &LeaderChangeCause) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::charts::chart_span::ChartSpan;
 
     #[test]
     fn term_ends_when_its_leader_is_lost() {
@@ -124,7 +116,7 @@ mod tests {
 
         assert_eq!(leaders(&changes, time), ["b", "c"]);
         assert_eq!(
-            changes.map(|change| is_in_span(&change, ChartSpan::between(30, 60), 100_000)),
+            changes.map(|change| ChartSpan::between(30, 60).contains(change.unix_ms, 100_000)),
             [false, true, false, false]
         );
     }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use kvorum_admin_api::slowness::{self, Diagnosis};
 use kvorum_admin_api::{
-    HistoryPoint, HistoryResponse, Latency, LatencyQuantiles, MemberReport, Rate, RequestRates,
-    STATUS_CODE_NAMES,
+    HistoryPoint, HistoryResponse, Latency, LatencyQuantiles, MemberId, MemberReport, Rate,
+    RequestRates, STATUS_CODE_NAMES,
 };
 
 use crate::charts::intervals::regroup;
@@ -63,7 +64,7 @@ impl<'a> Members<'a> {
     /// Selects the member with this name, or all if there is none.
     pub fn new(history: &'a HistoryResponse, name: Option<&str>) -> Self {
         let mut members = history.members.iter();
-        let selected = members.find(|member| Some(member_name(member).as_str()) == name);
+        let selected = members.find(|member| Some(member.label().as_str()) == name);
         Self { history, selected }
     }
 
@@ -79,7 +80,7 @@ impl<'a> Members<'a> {
             .filter(move |(member, _)| self.is_selected(member));
         members.map(move |(member, tone)| {
             let selected = Some(member);
-            (Self { selected, ..self }, member_name(member), tone)
+            (Self { selected, ..self }, member.label(), tone)
         })
     }
 
@@ -90,6 +91,25 @@ impl<'a> Members<'a> {
     fn is_selected(self, member: &Report) -> bool {
         self.selected
             .is_none_or(|selected| selected.member_id == member.member_id)
+    }
+
+    /// Returns the ID of the selected member; `None` for all.
+    pub fn selected_id(self) -> Option<MemberId> {
+        self.selected.map(|member| member.member_id)
+    }
+
+    /// Says whether the writes through these members were slow, and why.
+    pub fn diagnosis(self) -> Diagnosis {
+        slowness::diagnose(self.history, self.selected_id())
+    }
+
+    /// Returns one line with the size of the database for each member, and one with the quota. A quota of 0 is no limit.
+    pub fn sizes_with_quota(self, quota_bytes: u64) -> Vec<Line> {
+        let mut lines = self.each(|point| Some(point.db_size as f64));
+        if !matches!(quota_bytes.cast_signed(), 0 | i64::MAX) {
+            lines.push(self.max("quota", ERROR_TONES[0], &|_| Some(quota_bytes as f64)));
+        }
+        lines
     }
 
     /// Returns the points of each selected member.
@@ -115,7 +135,7 @@ impl<'a> Members<'a> {
             .with_tones()
             .filter(|(member, _)| self.is_selected(member));
         members
-            .map(|(member, tone)| self.line(member, member_name(member), tone, &value))
+            .map(|(member, tone)| self.line(member, member.label(), tone, &value))
             .collect()
     }
 
@@ -252,7 +272,11 @@ impl<'a> Members<'a> {
             let last = member.report().and_then(|points| points.last());
             last.is_some_and(|last| last.is_leader && !is_offline(self.history, last.unix_s))
         };
-        self.history.members.iter().find(is_leader).map(member_name)
+        self.history
+            .members
+            .iter()
+            .find(is_leader)
+            .map(Report::label)
     }
 
     /// Returns the members' points, without the latest ones while another member's are still due.
@@ -353,7 +377,7 @@ impl<'a> Members<'a> {
             .with_tones()
             .filter(|(peer, _)| !self.is_selected(peer));
         let lines = peers.map(|(peer, tone)| {
-            self.line(from, format!("to {}", member_name(peer)), tone, &|point| {
+            self.line(from, format!("to {}", peer.label()), tone, &|point| {
                 let mut round_trips = point.round_trips.iter();
                 Some(
                     round_trips
@@ -368,11 +392,7 @@ impl<'a> Members<'a> {
 
 /// Returns a member's name, or its ID if it has never started.
 pub fn member_name<T>(report: &MemberReport<T>) -> String {
-    if report.member_name.is_empty() {
-        format!("member {}", report.member_id)
-    } else {
-        report.member_name.clone()
-    }
+    report.label()
 }
 
 /// Returns `true` if a member whose latest point has this timestamp was offline at the end of the range.

@@ -10,5 +10,4 @@ pub mod leadership;
 pub mod lines;
 pub mod outages;
 pub mod plot;
-pub mod pressure;
 pub mod time_axis;

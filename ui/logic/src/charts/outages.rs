@@ -1,6 +1,7 @@
 //! Outages and the downtime of hosts in the console: the strip of days, the shades in charts, and the lanes.
 
-use kvorum_admin_api::availability::{Availability, Outage};
+use kvorum_admin_api::availability::{Availability, Interruption};
+use kvorum_admin_api::format;
 
 use crate::charts::leadership::{self, Period};
 use crate::charts::plot::TimeRange;
@@ -8,21 +9,11 @@ use crate::charts::plot::TimeRange;
 const DAYS: u64 = 14;
 const DAY_MS: u64 = 86_400_000;
 
-/// Returns the period of an outage. An ongoing one lasts until `now_ms`, and one of unknown duration is a moment.
-pub(crate) fn period(outage: &Outage, now_ms: u64) -> Period {
-    let end_ms = outage.start_unix_ms + outage.duration_ms.unwrap_or(0);
-    if outage.is_ongoing {
-        (outage.start_unix_ms, end_ms.max(now_ms))
-    } else {
-        (outage.start_unix_ms, end_ms)
-    }
-}
-
 /// Returns the periods of all outages, oldest first.
 pub fn periods(availability: &Availability) -> Vec<Period> {
     let outages = availability.outages.iter();
     outages
-        .map(|outage| period(outage, availability.until_unix_ms))
+        .map(|outage| outage.period(availability.until_unix_ms))
         .collect()
 }
 
@@ -31,8 +22,8 @@ pub(crate) const fn overlap(a: Period, b: Period) -> bool {
     a.0 <= b.1 && b.0 <= a.1
 }
 
-/// Returns the state of each of the last 14 days, oldest first: `up`, `down` if it had an outage, or `unknown` without
-/// records. A day is 24 hours, and the last one ends with the report.
+/// Returns the state of each of the last 14 days, oldest first: `up`, `down` if it had an outage, `rejected` if writes were
+/// rejected, or `unknown` without records. A day is 24 hours, and the last one ends with the report.
 pub fn days(availability: Option<&Availability>) -> Vec<&'static str> {
     let state = |age: u64| {
         let Some(availability) = availability else {
@@ -46,6 +37,10 @@ pub fn days(availability: Option<&Availability>) -> Vec<&'static str> {
             .any(|outage| overlap(outage, day))
         {
             "down"
+        } else if (availability.rejections.iter())
+            .any(|rejection| overlap(rejection.period(availability.until_unix_ms), day))
+        {
+            "rejected"
         } else if end_ms < availability.since_unix_ms {
             "unknown"
         } else {
@@ -55,7 +50,7 @@ pub fn days(availability: Option<&Availability>) -> Vec<&'static str> {
     (0..DAYS).rev().map(state).collect()
 }
 
-/// An outage in a chart.
+/// An outage, or a time of rejected writes, in a chart.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Shade {
     /// Left edge and width, in percent.
@@ -64,14 +59,20 @@ pub struct Shade {
     pub title: String,
 }
 
-/// Returns the outages that reach into the range.
+/// Returns the outages and the times of rejected writes that reach into the range.
 pub fn shades(availability: &Availability, time: TimeRange) -> Vec<Shade> {
-    let shade = |outage: &Outage| {
-        let (left, width) = leadership::position(period(outage, availability.until_unix_ms), time)?;
-        let title = outage.describe();
+    let shade = |Interruption {
+                     period,
+                     text: title,
+                 }| {
+        let (left, width) = leadership::position(period, time)?;
         Some(Shade { left, width, title })
     };
-    availability.outages.iter().filter_map(shade).collect()
+    availability
+        .interruptions()
+        .into_iter()
+        .filter_map(shade)
+        .collect()
 }
 
 /// Returns the parts of a period outside the `outages`, which are sorted. No one leads during an outage.
@@ -126,19 +127,42 @@ impl HostPeriods {
             down.extend(offline_since_ms.map(|since_ms| (since_ms, now_ms)));
         }
 
-        // In a range of the past, a host can have failed or joined after its end.
+        // In a range of the past, a host can have failed after its end.
         down.retain(|(start_ms, end_ms)| start_ms <= end_ms);
-        let member = host.map(|host| (host.since_unix_ms, now_ms));
+        let member = host.map(|host| (host.since_unix_ms, host.removed_unix_ms.unwrap_or(now_ms)));
         Self {
-            member: member.filter(|(start_ms, end_ms)| start_ms <= end_ms),
+            member: member.map(|(start_ms, end_ms)| (start_ms, end_ms.max(start_ms))),
             down,
+        }
+    }
+
+    /// Returns `false` if the host is known to have been no member at any time in the range.
+    pub fn is_in(&self, time: TimeRange) -> bool {
+        (self.member).is_none_or(|period| leadership::position(period, time).is_some())
+    }
+
+    /// Says for how long the host was down in the range.
+    pub fn describe_downtime(&self, time: TimeRange) -> String {
+        let within = |(start_ms, end_ms): &Period| {
+            (time.end_ms.min(*end_ms)).saturating_sub(time.start_ms().max(*start_ms))
+        };
+        let durations = Vec::from_iter(self.down.iter().map(within).filter(|ms| *ms > 0));
+        let total = format::short_duration(durations.iter().sum());
+
+        match durations.len() {
+            0 if self.member.is_none() => "downtime unknown".to_owned(),
+            0 => "not down".to_owned(),
+            1 => format!("down for {total}"),
+            count => format!("down {count} times, for {total}"),
         }
     }
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use kvorum_admin_api::availability::{Downtime, HostAvailability, OutageCause};
+    use kvorum_admin_api::availability::{
+        Downtime, HostAvailability, Outage, OutageCause, WriteRejection,
+    };
 
     use super::*;
 
@@ -175,6 +199,23 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn day_with_rejected_writes_is_not_up() {
+        let mut availability = report(&[]);
+        availability.rejections = vec![WriteRejection {
+            start_unix_ms: NOW_MS - 180_000,
+            end_unix_ms: None,
+            reason: "quota exceeded".to_owned(),
+        }];
+
+        assert_eq!(days(Some(&availability))[12..], ["up", "rejected"]);
+        assert_eq!(shades(&availability, HOUR).len(), 1);
+        assert_eq!(
+            availability.summary(),
+            "No outage in 3 days; writes rejected once, for 3 min"
+        );
+    }
+
+    #[test]
     fn shades_only_the_outages_in_the_range() {
         let shades = shades(
             &report(&[(DAY_MS, Some(53_000)), (1_800_000, Some(900_000))]),
@@ -204,6 +245,7 @@ pub(crate) mod tests {
                     start_unix_ms: 200,
                     end_unix_ms: Some(300),
                 }],
+                removed_unix_ms: None,
             }],
             ..Availability::default()
         };
@@ -213,5 +255,19 @@ pub(crate) mod tests {
         assert_eq!(host("kv3", 900).down, [(200, 300), (800, 900)]);
         assert_eq!(host("kv3", 500).down, [(200, 300)]);
         assert_eq!(host("kv4", 900).member, None);
+
+        let until = |end_ms| TimeRange {
+            end_ms,
+            span_ms: end_ms,
+        };
+        assert!(host("kv3", 900).is_in(until(900)) && !host("kv3", 50).is_in(until(50)));
+        assert_eq!(
+            host("kv3", 900).describe_downtime(until(850)),
+            "down 2 times, for 150 ms"
+        );
+        assert_eq!(
+            host("kv4", 500).describe_downtime(until(500)),
+            "downtime unknown"
+        );
     }
 }

@@ -5,6 +5,5 @@ pub mod dialogs;
 pub mod diff;
 pub mod form;
 pub mod page_alert;
-pub mod status;
 pub mod tables;
 pub mod tile;

@@ -2,7 +2,6 @@
 
 use kvorum_admin_api::endpoints;
 use kvorum_admin_api::events::EventKind;
-use kvorum_ui_logic::charts::lines::member_name;
 use kvorum_ui_logic::charts::plot::{self, Mark};
 use kvorum_ui_logic::charts::{outages, time_axis};
 use leptos::prelude::*;
@@ -71,7 +70,7 @@ fn UnreachableMembers() -> impl IntoView {
                 named.extend(found.map(|found| {
                     let last_unix_s = found.last_unix_s.filter(|_| !found.is_relayed);
                     (
-                        member_name(member),
+                        member.label(),
                         found.reason.clone(),
                         last_unix_s,
                         found.is_relayed,

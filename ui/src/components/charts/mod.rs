@@ -4,12 +4,12 @@ mod chart;
 mod heatmap_chart;
 mod history_charts;
 mod leadership_bar;
-mod pressure_notice;
 mod range_controls;
+mod slowness_notice;
 
 pub(crate) use chart::{Chart, TimeAxis};
 pub(crate) use heatmap_chart::HeatmapChart;
 pub(crate) use history_charts::{HistoryCharts, leader_marks};
 pub(crate) use leadership_bar::{FormerLeadershipBar, LeaderTerms, LeadershipBar};
-pub(crate) use pressure_notice::PressureNotice;
 pub(crate) use range_controls::{MemberTabs, RangeNotice, SpanTabs, ZoomNotice};
+pub(crate) use slowness_notice::SlownessNotice;

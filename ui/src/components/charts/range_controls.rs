@@ -1,11 +1,11 @@
 //! Controls for the time range and the member that the charts show.
 
+use kvorum_admin_api::MemberReport;
 use kvorum_admin_api::{ParseTimeError, Timestamp, format};
 use kvorum_ui_logic::charts::chart_span::{
     ChartSpan, FROM, PRESET, PRESETS, TO, keep_span, replace_parameters,
 };
 use kvorum_ui_logic::charts::history::SpanHistory;
-use kvorum_ui_logic::charts::lines::member_name;
 use kvorum_ui_logic::charts::plot::TimeRange;
 use kvorum_ui_logic::charts::time_axis;
 use kvorum_ui_logic::components::charts::range_controls::check_range;
@@ -163,7 +163,7 @@ pub(crate) fn MemberTabs() -> impl IntoView {
         let search = location.search.get();
         let names: Vec<String> = history.latest.with(|latest| {
             let members = latest.iter().flat_map(|latest| &latest.response.members);
-            members.map(member_name).collect()
+            members.map(MemberReport::label).collect()
         });
 
         let selected = history.member.get().filter(|name| names.contains(name));

@@ -1,8 +1,11 @@
 //! Leader changes: a timeline of who led and who was down, and the reason and pause of each change.
 
-use kvorum_admin_api::{LeaderChange, Series, explain, format, health};
+use std::collections::BTreeSet;
+
+use kvorum_admin_api::{LeaderChange, MemberId, Series, explain, format, health};
 use kvorum_ui_logic::charts::chart_span::ChartSpan;
 use kvorum_ui_logic::charts::leadership;
+use kvorum_ui_logic::charts::outages::HostPeriods;
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use kvorum_ui_logic::components::tile::Stat;
 use kvorum_ui_logic::pages::events::leaders::Pauses;
@@ -64,9 +67,8 @@ fn Tiles(changes: Signal<Vec<LeaderChange>>) -> impl IntoView {
     let shown = Memo::new(move |_| {
         let (span, now_ms) = (history.span.get(), time.get().end_ms);
         let mut changes = changes.get();
-        changes.retain(|change| {
-            leadership::is_in_span(change, span, now_ms) && !change.previous.is_empty()
-        });
+        changes
+            .retain(|change| span.contains(change.unix_ms, now_ms) && !change.previous.is_empty());
         changes
     });
 
@@ -87,7 +89,8 @@ fn Tiles(changes: Signal<Vec<LeaderChange>>) -> impl IntoView {
     });
     let pauses = Memo::new(move |_| {
         let availability = history.availability.get();
-        Pauses::new(&shown.get(), availability.as_deref(), time.get())
+        let pauses = |_| Pauses::new(&shown.get(), availability.as_deref(), time.get());
+        history.current().map(pauses).unwrap_or_default()
     });
     let longest = Signal::derive(move || pauses.get().longest);
     let total = Signal::derive(move || pauses.get().total);
@@ -102,24 +105,47 @@ fn Tiles(changes: Signal<Vec<LeaderChange>>) -> impl IntoView {
     }
 }
 
-/// One lane for each member, and for each removed one that led in the range, above a common time axis.
+/// One lane for each host that was a member in the range, with its downtime, above a common time axis.
 #[component]
 fn Lanes() -> impl IntoView {
     let members = use_live().select(|overview| {
-        let members = overview.members.iter();
-        members
-            .map(|member| (member.id, health::member_label(member)))
-            .collect::<Vec<_>>()
+        Vec::from_iter(overview.members.iter().map(|member| {
+            let name = health::member_label(member);
+            (member.id, name, member.unreachable_since_unix_ms)
+        }))
     });
     let history: HistoryContext = expect_context();
     let changes = last_response::response(expect_context::<LeaderChanges>().state);
-    let removed = Memo::new(move |_| {
-        let mut names = leadership::leaders(&changes.get().unwrap_or_default(), history.time.get());
-        members.with(|members| names.retain(|name| members.iter().all(|member| member.1 != *name)));
-        names
+
+    // Each has the ID of its member unless that is removed, its name, and its downtime.
+    let lanes = Memo::new(move |_| {
+        let (members, time) = (members.get(), history.time.get());
+        let availability = history.availability.get();
+
+        let hosts = availability.iter().flat_map(|report| &report.hosts);
+        let mut removed = BTreeSet::from_iter(hosts.map(|host| host.name.clone()));
+        removed.extend(leadership::leaders(
+            &changes.get().unwrap_or_default(),
+            time,
+        ));
+        removed.retain(|name| members.iter().all(|member| member.1 != *name));
+
+        let current = (members.into_iter()).map(|(id, name, since_ms)| (Some(id), name, since_ms));
+        let all = current.chain(removed.into_iter().map(|name| (None, name, None)));
+        Vec::from_iter(all.filter_map(|(id, name, since_ms)| {
+            let host = HostPeriods::new(availability.as_deref(), &name, since_ms, time.end_ms);
+            host.is_in(time)
+                .then(|| (id, name, host.describe_downtime(time)))
+        }))
     });
-    let removed_lane =
-        |name: String| view! { <b>{format!("{name} (removed)")}</b><FormerLeadershipBar name/> };
+    let lane = |(id, name, downtime): (Option<MemberId>, String, String)| {
+        let label = id.map_or_else(|| format!("{name} (removed)"), |_| name.clone());
+        let bar = match id {
+            Some(member_id) => view! { <LeadershipBar member_id/> }.into_any(),
+            None => view! { <FormerLeadershipBar name/> }.into_any(),
+        };
+        view! { <div class="lane-name"><b>{label}</b><span class="muted small">{downtime}</span></div>{bar} }
+    };
 
     let phase = |phase: &'static str, name: &'static str| view! { <span class="legend"><i data-phase=phase></i>{name}</span> };
     let cause = |level: &'static str, name: &'static str| view! { <span class="legend" data-level=level><i class="dot"></i>{name}</span> };
@@ -138,11 +164,7 @@ fn Lanes() -> impl IntoView {
                 </div>
             </figcaption>
             <div class="lane-grid">
-                <For each=move || members.get() key=Clone::clone let:member>
-                    <b>{member.1}</b>
-                    <LeadershipBar member_id=member.0/>
-                </For>
-                {move || removed.get().into_iter().map(removed_lane).collect_view()}
+                <For each=move || lanes.get() key=Clone::clone children=lane/>
                 <div class="lane-axis"><TimeAxis/></div>
             </div>
         </figure>
@@ -182,7 +204,7 @@ fn table(changes: &[LeaderChange], span: ChartSpan, now_ms: u64) -> DataTable {
 
     let shown = changes
         .iter()
-        .filter(|change| leadership::is_in_span(change, span, now_ms));
+        .filter(|change| span.contains(change.unix_ms, now_ms));
     let outside = changes.len() - shown.clone().count();
     let outside_count = format::plural(outside as u64, "change is", "changes are");
     let note = format!("{outside_count} outside this time range");

@@ -3,10 +3,10 @@
 mod latency_summary;
 mod slow_requests;
 
+use kvorum_admin_api::slowness::SLOW_MS;
 use kvorum_admin_api::{HistoryPoint, Latency, Series};
 use kvorum_ui_logic::charts::lines::{Line, Members, Quantile};
 use kvorum_ui_logic::charts::plot::Unit;
-use kvorum_ui_logic::charts::pressure::SLOW_MS;
 use leptos::prelude::*;
 
 use crate::auth::use_auth;
@@ -28,10 +28,12 @@ const METRICS_SERIES: &[Series] = &[
 
 /// The stages have no histogram, so their points are weighted by the number of fsyncs.
 const LATENCY_SERIES: &[Series] = &[
+    Series::Requests,
     Series::Commit,
     Series::CommitDetails,
     Series::Disk,
     Series::Process,
+    Series::Network,
 ];
 
 /// Source of a chart's lines.
@@ -79,14 +81,14 @@ const SECTIONS: [(&str, &[ChartSpec]); 4] = {
 #[rustfmt::skip]
 const STAGES: [ChartSpec; 4] = [
     ("Queue", "Wait on the leader; excludes forwarding from a follower", Unit::Millis, Source::Quantiles(Latency::Waiting, Quantile::P99)),
-    ("WAL fsync", "Until durable on this member", Unit::Millis, Source::Quantiles(Latency::LogSync, Quantile::P99)),
+    ("Log write", "Until durable here, after any fsync in progress", Unit::Millis, Source::Quantiles(Latency::LogSync, Quantile::P99)),
     ("Replication", "Until replicated to a quorum", Unit::Millis, Source::Quantiles(Latency::Replication, Quantile::P99)),
     ("Apply", "From commit until visible to readers", Unit::Millis, Source::Quantiles(Latency::Apply, Quantile::P99)),
 ];
 
 #[rustfmt::skip]
 const PRESSURES: [ChartSpec; 2] = [
-    ("CPU pressure", "Time in which a task on the host waited for a CPU", Unit::Percent, Source::Each(|point| Some(point.pressure?.cpu_percent))),
+    ("CPU wait", "Time in which the member waited for a CPU", Unit::Percent, Source::Each(|point| Some(point.pressure?.cpu_percent))),
     ("I/O pressure", "Time in which a task on the host waited for a disk", Unit::Percent, Source::Each(|point| Some(point.pressure?.io_percent))),
 ];
 
@@ -133,6 +135,8 @@ pub(crate) fn LatencyPage() -> impl IntoView {
     let p99 = history.lines(|members| members.each_latency(Latency::Commit, Quantile::P99));
     let median = history.lines(|members| members.each_latency(Latency::Commit, Quantile::Median));
     let marks = leader_marks(history);
+    // Slow requests reveal key names.
+    let can_read_all = use_auth().can_read_all();
 
     view! {
         <div class="page latency">
@@ -140,6 +144,7 @@ pub(crate) fn LatencyPage() -> impl IntoView {
             <MemberTabs/>
             <HistoryCharts label="Commit latency">
                 <div class="full"><LatencySummary/></div>
+                {can_read_all.then(|| view! { <div class="full"><SlowRequests/></div> })}
                 <div class="half"><Chart title="Commit latency (p99)" lines=p99 unit=Unit::Millis threshold=Some(SLOW_MS) marks/></div>
                 <div class="half"><Chart title="Commit latency (p50)" lines=median unit=Unit::Millis/></div>
                 <div class="full"><HeatmapChart/></div>
@@ -148,8 +153,6 @@ pub(crate) fn LatencyPage() -> impl IntoView {
                 <h2 class="full">"Host pressure"</h2>
                 {charts(history, "half", &PRESSURES)}
             </HistoryCharts>
-            // Reveals key names, so it requires read access to all keys.
-            {use_auth().can_read_all().then(|| view! { <SlowRequests/> })}
         </div>
     }
     .into_any()

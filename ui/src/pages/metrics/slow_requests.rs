@@ -7,6 +7,7 @@ use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
 use crate::api;
+use crate::charts::history::HistoryContext;
 use crate::components::{PolledView, Timestamp};
 use crate::last_response::{self, use_polled_value};
 use crate::polling::poll_while_mounted;
@@ -24,16 +25,19 @@ pub(super) fn SlowRequests() -> impl IntoView {
     let response = last_response::response(state);
 
     // The memo re-renders the table only when it changes, which preserves the focus.
+    let history: HistoryContext = expect_context();
     let slow = Memo::new(move |_| {
-        response
-            .get()
-            .map_or_else(Vec::new, |members| merge(&members))
+        let (span, member) = (history.span.get(), history.member.get());
+        let now_ms = history.time.get().end_ms;
+        response.get().map_or_else(Vec::new, |members| {
+            merge(&members, member.as_deref(), span, now_ms)
+        })
     });
 
     view! {
         <section class="card">
-            <h2>"Slowest recent requests"</h2>
-            <PolledView status refresh lines=6>
+            <h2>"Slowest requests"</h2>
+            <PolledView status refresh lines=1>
                 {move || slow.with(table)}
             </PolledView>
         </section>
@@ -44,7 +48,7 @@ pub(super) fn SlowRequests() -> impl IntoView {
 fn table(slow: &SlowRequestList) -> AnyView {
     if slow.is_empty() {
         return view! {
-            <p class="muted">"No slow requests on the members that responded, since they were last started."</p>
+            <p class="muted">"None is recorded for this range. A member keeps its last 100 slow reads and 100 slow writes until it restarts."</p>
         }
         .into_any();
     }
@@ -56,6 +60,7 @@ fn table(slow: &SlowRequestList) -> AnyView {
                     <th scope="col">"Member"</th>
                     <th scope="col">"Request"</th>
                     <th scope="col">"Client"</th>
+                    <th scope="col" class="number" title="Request and response">"Size"</th>
                     <th scope="col" class="number">"Duration"</th>
                     <th scope="col" title="Each stage includes the time spent waiting for a CPU">"Breakdown"</th>
                 </tr>
@@ -78,6 +83,7 @@ fn row((member, request): &(String, SlowRequest)) -> impl IntoView + use<> {
             <td><b>{member.clone()}</b></td>
             <td class="wrap">{request.method.clone()}" "{range(request)}{error}</td>
             <td class="wrap">{client}" "<span class="muted small">{user_agent}</span></td>
+            <td class="number">{request.bytes.map_or_else(|| "–".to_owned(), format::bytes)}</td>
             <td class="number">{format::millis(request.duration_ms)}</td>
             <td class="wrap">{describe_stages(request)}</td>
         </tr>

@@ -1,6 +1,6 @@
-//! Whether the site was down: a strip of the last 14 days, one sentence, and a dialog that lists the outages.
+//! Whether the site was down: a strip of the last 14 days, one sentence, and a dialog that lists the outages and rejections.
 
-use kvorum_admin_api::availability::Outage;
+use kvorum_admin_api::availability::Interruption;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_ui_logic::charts::outages;
 use kvorum_ui_logic::pages::overview::tiles;
@@ -52,7 +52,7 @@ pub(super) fn AvailabilityLine() -> impl IntoView {
 
     // A memo, so that a refresh does not replace a link that has the focus.
     let listed = Memo::new(move |_| match availability.get() {
-        Some(availability) => availability.outages.clone(),
+        Some(availability) => availability.interruptions(),
         None => Vec::new(),
     });
 
@@ -73,12 +73,10 @@ pub(super) fn AvailabilityLine() -> impl IntoView {
     .into_any()
 }
 
-fn row(outage: Outage) -> AnyView {
-    let unix_ms = outage.start_unix_ms;
-    let end_s = (unix_ms + outage.duration_ms.unwrap_or(0)) / 1000;
+fn row(Interruption { period, text }: Interruption) -> AnyView {
+    let (unix_ms, end_s) = (period.0, period.1 / 1000);
     let from_s = (unix_ms / 1000).saturating_sub(CONTEXT_S);
     let href = format!("/metrics?from={from_s}&to={}", end_s + CONTEXT_S);
-    let text = outage.describe();
 
     view! {
         <li data-level="critical">

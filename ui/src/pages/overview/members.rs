@@ -97,7 +97,7 @@ fn Member(id: MemberId) -> impl IntoView {
     });
     let recorded = move |value: fn(&[HistoryPoint], u64) -> Option<String>| {
         Memo::new(move |_| {
-            let latest = history.latest.get()?;
+            let latest = history.current()?;
             let mut members = latest.response.members.iter();
             let points = members.find(|member| member.member_id == id)?.report()?;
             value(points, latest.response.step_s.into())

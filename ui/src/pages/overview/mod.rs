@@ -13,7 +13,7 @@ use kvorum_admin_api::Series;
 use leptos::prelude::*;
 
 use crate::charts::history::HistoryContext;
-use crate::components::{PressureNotice, Skeleton, SpanTabs};
+use crate::components::{Skeleton, SlownessNotice, SpanTabs};
 use crate::leader_changes::LeaderChanges;
 use crate::live_context::use_live;
 use attention::{AlertBanner, Attention, AttentionDialog, Suggestions};
@@ -30,6 +30,7 @@ const SERIES: &[Series] = &[
     Series::Space,
     Series::Watches,
     Series::Process,
+    Series::Network,
 ];
 
 #[component]
@@ -53,7 +54,7 @@ pub(crate) fn OverviewPage() -> impl IntoView {
                 <SpanTabs/>
             </header>
             <Show when=move || is_loaded.get() fallback=|| view! { <Skeleton lines=9/> }>
-                <div class:outdated=outdated><AvailabilityLine/><AlertBanner state/><Tiles/><PressureNotice/></div>
+                <div class:outdated=outdated><AvailabilityLine/><AlertBanner state/><Tiles/><SlownessNotice/></div>
                 <MemberTable/>
                 <Charts/>
             </Show>

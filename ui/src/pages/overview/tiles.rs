@@ -26,7 +26,7 @@ pub(super) fn Tiles() -> impl IntoView {
 
     let changes = last_response::response(expect_context::<LeaderChanges>().state);
     let range = Memo::new(move |_| {
-        let latest = history.latest.get();
+        let latest = history.current();
         latest.as_deref().map(RangeSummary::new).unwrap_or_default()
     });
     let stats = Memo::new(move |_| {

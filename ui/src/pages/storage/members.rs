@@ -1,26 +1,24 @@
 //! The verdict on the disks, and one row for each: what uses its space, how fast it is, and how much is written to it.
 
 use kvorum_admin_api::Latency;
-use kvorum_admin_api::health::{CheckName, OfflineCause, Severity, needing_attention};
+use kvorum_admin_api::health::{OfflineCause, Severity};
 use kvorum_admin_api::{
     DiskReport, HistoryResponse, MemberId, MemberReport, MemberStatus, Series, endpoints, format,
 };
 use kvorum_ui_logic::charts::lines::Members;
-use kvorum_ui_logic::charts::lines::member_name;
-use kvorum_ui_logic::components::status::Status;
-use kvorum_ui_logic::pages::storage::disk_verdict::{self, DAY_S, Verdict, written_per_day};
+use kvorum_ui_logic::pages::storage::disk_verdict::{self, DAY_S, DiskFindings, written_per_day};
 use leptos::prelude::*;
 
 use crate::api;
 use crate::charts::history::HistoryContext;
-use crate::components::PressureNotice;
+use crate::components::SlownessNotice;
 use crate::components::{PolledView, UsageBar, status_text};
 use crate::last_response::{self, PolledValue, use_polled_value};
 use crate::live_context::use_live;
 use crate::polling::poll_while_mounted;
 
 const REFRESH_MS: u32 = 10_000;
-/// The growth and the writes of a day change slowly.
+/// The writes of a day change slowly.
 const DAY_REFRESH_MS: u32 = 60_000;
 
 /// The members' reports about their disks.
@@ -44,7 +42,7 @@ impl Disks {
         let refresh_day = RwSignal::new(0);
         poll_while_mounted(refresh_day, DAY_REFRESH_MS);
         let day = use_polled_value(Memo::new(|_| ()), refresh_day, |()| {
-            api::metrics_history(&[Series::Disk, Series::Space], DAY_S, None, 0)
+            api::metrics_history(&[Series::Disk], DAY_S, None, 0)
         });
         Self {
             state,
@@ -77,29 +75,21 @@ pub(super) fn MemberDisks(disks: Disks) -> impl IntoView {
         )
     });
 
-    let quota_warning = use_live().select(|overview| {
-        let mut checks = needing_attention(&overview.checks);
-        let check = checks.find(|check| check.name == CheckName::Quota)?;
-        Some(check.detail.clone())
-    });
+    let checks = use_live().select(|overview| overview.checks.clone());
 
     let history: HistoryContext = expect_context();
+    let selected = history.select(|members| members.selected_id());
     let verdict = Memo::new(move |_| {
-        let (response, range, day) = (response.get()?, history.latest.get()?, day.get()?);
-        let selected = history.member.get();
-        let selected = response
-            .iter()
-            .find(|member| Some(member_name(member)) == selected);
-
-        let quota_warning = quota_warning.get();
+        let (response, range, day) = (response.get()?, history.current()?, day.get()?);
         let disks = disk_verdict::Disks {
-            members: &selected.map_or_else(|| response.iter().collect(), |member| vec![member]),
+            members: &response,
+            selected: selected.get(),
             stalled: &stalled.get(),
-            quota_warning: quota_warning.as_deref(),
+            checks: &checks.get(),
             range: &range.response,
             day: &day,
         };
-        Some(disks.verdict())
+        Some(disks.findings())
     });
 
     let disks = move || {
@@ -113,7 +103,7 @@ pub(super) fn MemberDisks(disks: Disks) -> impl IntoView {
     view! {
         <PolledView status refresh lines=5>
             {move || verdict.get().map(verdict_view)}
-            <PressureNotice/>
+            <SlownessNotice/>
             <section class="card listing disks" aria-label="Disk usage by member">
                 <table>
                     <thead>
@@ -150,21 +140,15 @@ fn usage(disk: &DiskReport) -> [u64; 2] {
     [own, disk.disk_used_bytes.saturating_sub(own)]
 }
 
-fn verdict_view(
-    Verdict {
-        headline,
-        speed,
-        space,
-        writes,
-    }: Verdict,
-) -> AnyView {
-    let finding = |(name, status): (&'static str, Status)| view! { <dt>{name}</dt><dd>{status_text(status, "")}</dd> };
-    let findings = [("Speed", speed), ("Space", space), ("Written", writes)];
-
+fn verdict_view(findings: DiskFindings) -> AnyView {
     view! {
         <section class="card disk-verdict" aria-label="Verdict">
-            <h2>{status_text(headline, "")}</h2>
-            <dl>{findings.into_iter().map(finding).collect_view()}</dl>
+            <h2>{status_text(findings.headline, "")}</h2>
+            <dl>
+                <dt>"Speed"</dt><dd>{status_text(findings.speed, "")}</dd>
+                <dt>"Space"</dt><dd>{status_text(findings.space, "")}</dd>
+                <dt>"Written"</dt><dd>{findings.writes}</dd>
+            </dl>
         </section>
     }
     .into_any()
@@ -175,7 +159,7 @@ fn disk(
     stalled: &[MemberId],
     day: Option<&HistoryResponse>,
 ) -> Option<AnyView> {
-    let (disk, name) = (member.report()?, member_name(member));
+    let (disk, name) = (member.report()?, member.label());
     let [own, others] = usage(disk);
     // As in `df`, the blocks that are reserved for root are neither used nor free.
     let usable = own + others + disk.disk_free_bytes;
@@ -193,7 +177,7 @@ fn disk(
         format::bytes(disk.state_bytes)
     );
 
-    let latest = expect_context::<HistoryContext>().latest.get();
+    let latest = expect_context::<HistoryContext>().current();
     let recorded = latest
         .as_ref()
         .map(|latest| Members::new(&latest.response, Some(&name)));

@@ -13,7 +13,7 @@ use super::metrics::{ChartSpec, Source, charts};
 use crate::auth::use_auth;
 use crate::charts::history::HistoryContext;
 use crate::components::{
-    ConfirmContext, ConfirmDialog, DataTables, HistoryCharts, MemberTabs, Menu, PageHeader,
+    Chart, ConfirmContext, ConfirmDialog, DataTables, HistoryCharts, MemberTabs, Menu, PageHeader,
     SpanTabs, UsageBar,
 };
 use crate::live_context::use_live;
@@ -24,14 +24,22 @@ use prefixes::Prefixes;
 const REFRESH_MS: u32 = 5000;
 const COMPACT_HREF: &str = "/storage?compact=1";
 
+const DISK_SERIES: &[Series] = &[
+    Series::Requests,
+    Series::Commit,
+    Series::Disk,
+    Series::Space,
+    Series::Process,
+    Series::Network,
+];
+
 #[rustfmt::skip]
-const DISK_CHARTS: [ChartSpec; 6] = [
+const DISK_CHARTS: [ChartSpec; 5] = [
     ("Free space", "File system of the data directory", Unit::Bytes, Source::Each(|point| (point.disk_free_bytes > 0).then_some(point.disk_free_bytes as f64))),
     ("WAL fsync latency (p99)", "Includes the time spent waiting for a CPU", Unit::Millis, Source::Quantiles(Latency::Fsync, Quantile::P99)),
     ("WAL fsync latency (p50)", "Typical time that a write waits for the disk", Unit::Millis, Source::Quantiles(Latency::Fsync, Quantile::Median)),
     ("Fsyncs", "Concurrent writes share one fsync", Unit::Frequency, Source::Each(|point| Some(point.syncs_per_s))),
     ("Disk write throughput", "Bytes written by the server process", Unit::BytesPerSecond, Source::Each(|point| Some(point.written_bytes_per_s))),
-    ("Database size", "Writes are rejected at the quota", Unit::Bytes, Source::Each(|point| Some(point.db_size as f64))),
 ];
 
 #[component]
@@ -123,14 +131,17 @@ fn quota((store, reason): (StoreStatus, String)) -> AnyView {
 
 #[component]
 pub(crate) fn DiskPage() -> impl IntoView {
-    let history = HistoryContext::provide(&[Series::Disk, Series::Space, Series::Process]);
+    let history = HistoryContext::provide(DISK_SERIES);
     let disks = Disks::poll();
+    let quota_bytes = use_live().select(|overview| overview.now.store.quota_bytes);
+    let sizes = history.lines(move |members| members.sizes_with_quota(quota_bytes.get()));
     view! {
         <div class="page">
             <PageHeader help="Space, latency and throughput of each member's disk."><SpanTabs/></PageHeader>
             <MemberTabs/>
             <HistoryCharts label="Disk metrics">
                 <div class="full"><MemberDisks disks/></div>
+                <div class="third"><Chart title="Database size" note="Writes are rejected at the quota" lines=sizes unit=Unit::Bytes/></div>
                 {charts(history, "third", &DISK_CHARTS)}
             </HistoryCharts>
         </div>

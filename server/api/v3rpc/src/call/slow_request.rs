@@ -30,6 +30,7 @@ pub(crate) fn record(
     cx: &IoContext,
     route: &Route,
     call: CompletedCall<'_>,
+    sent_bytes: usize,
     is_read_only_txn: bool,
 ) {
     if call.completed.duration_since(call.arrived) < SLOW_REQUEST {
@@ -49,6 +50,7 @@ pub(crate) fn record(
         ),
         client: client.with_user(call.auth_info),
         arrived: call.arrived,
+        bytes: call.message.len() + sent_bytes,
         is_write,
         error: call.error.map(|status| status.message.to_string()),
     });

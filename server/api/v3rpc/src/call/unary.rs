@@ -278,7 +278,7 @@ async fn handle_call(
 
     let sent_bytes = result.as_ref().map_or(0, EncodedResponse::message_bytes);
     traffic::record_call(cx, route, &completed, sent_bytes);
-    slow_request::record(cx, route, completed, is_read_only_txn);
+    slow_request::record(cx, route, completed, sent_bytes, is_read_only_txn);
     result
 }
 

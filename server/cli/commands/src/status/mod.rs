@@ -10,7 +10,7 @@ use kvorum_admin_api::health::{
     member_label, needing_attention,
 };
 use kvorum_admin_api::{
-    BackupReport, ErrorCode, MemberRole, MemberStatus, Overview, RaftStatus, StatusReport,
+    BackupReport, ErrorCode, Finding, MemberRole, MemberStatus, Overview, RaftStatus, StatusReport,
     StoreStatus, endpoints, format,
 };
 use kvorum_daemon::exit::ProcessExit;
@@ -179,7 +179,7 @@ fn describe(report: &StatusReport) -> String {
     );
 
     let details = format!(
-        "Cluster name {}\n{}{}\n{}{}{}{}",
+        "Cluster name {}\n{}{}\n{}{}{}{}{}{}",
         escape_for_terminal(&report.overview.identity.cluster_name),
         report
             .availability
@@ -187,6 +187,8 @@ fn describe(report: &StatusReport) -> String {
             .map(describe_availability)
             .unwrap_or_default(),
         describe_size(&report.overview.now.store),
+        describe_finding("Space", report.space.as_ref()),
+        describe_finding("Latency in the last minute", report.latency.as_ref()),
         describe_history(&report.overview.now.store),
         describe_election_timeout(&report.overview.raft),
         describe_feature_level(&report.overview),
@@ -260,14 +262,14 @@ fn check_heading(check: &HealthCheck, now_ms: u64) -> String {
     escape_for_terminal(&format!("{} ({})", check.title, labels.join(", ")))
 }
 
-/// Returns the summary, and a line for each of the latest outages, oldest first.
+/// Returns the summary, and a line for each of the latest outages and rejections, oldest first.
 fn describe_availability(availability: &Availability) -> String {
     let mut text = format!("{}\n", availability.summary());
 
-    let outages = &availability.outages;
-    for outage in &outages[outages.len().saturating_sub(OUTAGES_SHOWN)..] {
-        let start = format::moment(outage.start_unix_ms.cast_signed());
-        text += &format!("  {start}  {}\n", escape_for_terminal(&outage.describe()));
+    let all = availability.interruptions();
+    for interruption in &all[all.len().saturating_sub(OUTAGES_SHOWN)..] {
+        let start = format::moment(interruption.period.0.cast_signed());
+        text += &format!("  {start}  {}\n", escape_for_terminal(&interruption.text));
     }
 
     text
@@ -283,6 +285,14 @@ fn describe_size(store: &StoreStatus) -> String {
             format::bytes(quota)
         ),
     }
+}
+
+fn describe_finding(subject: &str, finding: Option<&Finding>) -> String {
+    let describe = |Finding { verdict, text }: &Finding| {
+        let text = escape_for_terminal(text);
+        format!("{subject} ({}): {text}\n", verdict.word())
+    };
+    finding.map(describe).unwrap_or_default()
 }
 
 fn describe_history(store: &StoreStatus) -> String {

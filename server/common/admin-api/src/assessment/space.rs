@@ -1,6 +1,9 @@
-//! The quota that fits a disk, and checks that an alarm would not recur.
+//! Whether the space will last, the quota that fits a disk, and checks that an alarm would not recur.
 
-use crate::assessment::health::member_label;
+use std::cmp::Reverse;
+
+use crate::assessment::health::{CheckName, HealthCheck, member_label, needing_attention};
+use crate::verdict::{Finding, Verdict};
 use crate::{DiskReport, MemberReport, Overview, QuotaSource, format};
 
 /// Smallest share of the quota that counts as free space, in percent.
@@ -12,6 +15,53 @@ const REQUEST_BYTES_MAX: u64 = 3 << 19;
 /// A disk holds a store of its size divided by this value. The state file takes up to 1.9 times the store's size, a
 /// snapshot from the leader as much again, and the rest is for the log.
 const DISK_BUDGET_DIVISOR: u64 = 5;
+
+/// Says whether the disks of these members and the quota will last. `checks` are the cluster's health checks.
+#[must_use]
+pub fn verdict(members: &[MemberReport<DiskReport>], checks: &[HealthCheck]) -> Finding {
+    let reported = members.iter().filter_map(|member| {
+        let disk = member.report()?;
+        let rank = disk.forecast.unwrap_or_default().rank();
+        Some((disk_verdict(disk, &member.label()), rank))
+    });
+
+    let quota = needing_attention(checks).find(|check| check.name == CheckName::Quota);
+    let quota = quota.map(|check| (Verdict::Warning.because(&check.detail), (u64::MAX, 0)));
+
+    let all = reported.chain(quota);
+    let worst = all.max_by_key(|(finding, rank)| (finding.verdict, Reverse(*rank)));
+    let nothing = || Verdict::Unknown.because("No member has reported its disk.");
+    let missing = members.iter().filter(|member| member.report().is_none());
+    worst
+        .map_or_else(nothing, |(finding, _)| finding)
+        .without(&Vec::from_iter(missing.map(MemberReport::label)))
+}
+
+fn disk_verdict(disk: &DiskReport, name: &str) -> Finding {
+    let usage = || {
+        let others = disk.disk_used_bytes.saturating_sub(disk.data_dir_bytes);
+        format!(
+            "{name} has {} left. Other files use {} of its disk, and kvorum {}.",
+            format::bytes(disk.disk_free_bytes),
+            format::bytes(others),
+            format::bytes(disk.data_dir_bytes)
+        )
+    };
+
+    match disk.forecast {
+        _ if disk.is_full => Verdict::Critical.because(usage()),
+        _ if disk.has_alarm => {
+            Verdict::Critical.because("Writes are rejected, because the alarm NOSPACE is active.")
+        }
+        forecast if disk.is_low => {
+            let trend = forecast.and_then(|forecast| forecast.disk);
+            let time = trend.map(|trend| format!(" {}", trend.of_disk(name).text));
+            Verdict::Warning.because(usage() + &time.unwrap_or_default())
+        }
+        Some(forecast) => forecast.finding(name),
+        None => Verdict::Unknown.because(format!("There is no forecast from {name}.")),
+    }
+}
 
 /// Returns the largest store for which a disk of this size always has space. Both are in bytes.
 #[must_use]

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::forecast::Forecast;
 use crate::ByteString;
 
 /// Disk usage of one member.
@@ -37,8 +38,11 @@ pub struct DiskReport {
     pub is_low: bool,
     /// Used space of the file system as `df` shows it, in bytes.
     pub disk_used_bytes: u64,
-    /// Space of all files in the data directory, in bytes.
+    /// Space of kvorum's own files in the data directory, in bytes.
     pub data_dir_bytes: u64,
+    /// When the disk or the quota will be full; `None` on a member of 0.6.0.
+    #[serde(default)]
+    pub forecast: Option<Forecast>,
 }
 
 /// Storage used under a prefix, as it counts toward the quota.

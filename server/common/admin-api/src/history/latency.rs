@@ -90,7 +90,7 @@ impl Latency {
         sum.quantiles()
     }
 
-    const fn quantiles(self, point: &HistoryPoint) -> Option<LatencyQuantiles> {
+    pub(crate) const fn quantiles(self, point: &HistoryPoint) -> Option<LatencyQuantiles> {
         match self {
             Self::Commit => point.commit,
             Self::Fsync => point.sync,

@@ -3,6 +3,7 @@
 mod commit_stages;
 mod disk_usage;
 pub mod events;
+mod forecast;
 mod latency;
 mod leader_changes;
 mod rate;
@@ -12,6 +13,7 @@ mod traffic;
 
 pub use commit_stages::CommitStages;
 pub use disk_usage::{DiskReport, PrefixUsage, StorageUsage};
+pub use forecast::{Forecast, SpaceSample, Trend};
 pub use latency::Latency;
 pub use leader_changes::{LeaderChange, LeaderChangeCause};
 pub use rate::Rate;
@@ -157,13 +159,14 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Share of the time in which tasks on a host had to wait, from Linux's pressure stall information.
+/// Share of the time in which a member had to wait for its host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Pressure {
-    /// Time in which a task waited for a CPU, in percent.
+    /// Time in which the member's writes waited for a CPU, in percent. A member of 0.6.0, or on a kernel without scheduler
+    /// statistics, reports that of any task on its host.
     pub cpu_percent: f64,
-    /// Time in which a task waited for I/O, in percent.
+    /// Time in which a task on the host waited for I/O, in percent.
     pub io_percent: f64,
 }
 
@@ -192,15 +195,6 @@ impl Pressure {
     #[must_use]
     pub fn is_cpu_starved(self) -> bool {
         self.cpu_percent >= Self::STARVED_PERCENT && self.cpu_percent > self.io_percent
-    }
-
-    /// Returns a phrase such as "CPU pressure was 80 % and I/O pressure 2 %".
-    #[must_use]
-    pub fn describe(self) -> String {
-        format!(
-            "CPU pressure was {:.0} % and I/O pressure {:.0} %",
-            self.cpu_percent, self.io_percent
-        )
     }
 }
 

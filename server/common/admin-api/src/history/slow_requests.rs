@@ -22,6 +22,9 @@ pub struct SlowRequest {
     pub client: ClientOrigin,
     /// Latency from arrival to response, in milliseconds.
     pub duration_ms: f64,
+    /// Size of the request and of its response together, in bytes; `None` on a member of 0.6.0.
+    #[serde(default)]
+    pub bytes: Option<u64>,
     /// Latency breakdown, in milliseconds; `None` for a read.
     pub stages: Option<CommitStages<f64>>,
     /// The error, if the request failed.

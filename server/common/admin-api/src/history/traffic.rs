@@ -7,7 +7,8 @@ use crate::{ByteString, ClientOrigin};
 
 /// Response of `GetTraffic`: the busiest clients and prefixes of the cluster, most bytes first.
 ///
-/// Members keep only their busiest entries, so the rates of small ones are lower bounds.
+/// Members keep only their busiest entries, so the rates of small ones are lower bounds. What the entries lack of `total`
+/// belongs to those, and to the others.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TrafficReport {
@@ -90,7 +91,30 @@ impl TrafficReport {
     /// Longest recorded span, in seconds.
     pub const SPAN_MAX_S: u64 = 3600;
     /// Number of entries that are listed for their bytes, and again for their requests.
-    const LISTED: usize = 20;
+    pub const LISTED: usize = 20;
+
+    /// Returns the part of the total that is neither in these `entries` nor unattributed.
+    #[must_use]
+    pub fn rest(&self, entries: &[TrafficEntry]) -> TrafficRates {
+        let mut listed = self.unattributed;
+        for entry in entries {
+            listed.add(&entry.rates);
+        }
+
+        // Sums in another order differ in their last digits.
+        let rest = |total: f64, listed: f64| {
+            Some(total - listed)
+                .filter(|rest| *rest > total * 1e-9)
+                .unwrap_or(0.0)
+        };
+        let total = self.total;
+        TrafficRates {
+            requests_per_s: rest(total.requests_per_s, listed.requests_per_s),
+            errors_per_s: rest(total.errors_per_s, listed.errors_per_s),
+            received_bytes_per_s: rest(total.received_bytes_per_s, listed.received_bytes_per_s),
+            sent_bytes_per_s: rest(total.sent_bytes_per_s, listed.sent_bytes_per_s),
+        }
+    }
 
     /// Adds traffic of a member that is in none of the reports. `rates` are averages over the covered time.
     pub fn add_unattributed(&mut self, member_name: String, rates: &TrafficRates) {

@@ -13,4 +13,4 @@ pub use denials::missing_permission;
 pub use origin::ClientOrigin;
 pub use renewals::{RecentRenewals, Renewal};
 pub use slow_requests::{CompletedRequest, SLOW_REQUEST};
-pub use traffic::{Traffic, TrafficRecorder, TrafficSample};
+pub use traffic::{Amounts, Traffic, TrafficRecorder, TrafficSample};

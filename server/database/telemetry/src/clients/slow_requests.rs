@@ -15,8 +15,8 @@ use crate::metrics::commit_timeline::CommitMetrics;
 pub const SLOW_REQUEST: Duration = Duration::from_millis(100);
 /// Key size limit, in bytes.
 const KEY_BYTES: usize = 512;
-/// Number of requests to keep.
-const CAPACITY: usize = 200;
+/// Number of reads to keep, and again of writes.
+const CAPACITY: usize = 100;
 
 /// Completed request.
 #[derive(Debug)]
@@ -29,6 +29,8 @@ pub struct CompletedRequest {
     pub client: ClientOrigin,
     /// Arrival time.
     pub arrived: Instant,
+    /// Size of the request and of its response together, in bytes.
+    pub bytes: usize,
     /// Whether the request went through the Raft log.
     pub is_write: bool,
     /// The error, if it failed.
@@ -39,9 +41,9 @@ fn key_prefix(key: &[u8]) -> ByteString {
     ByteString::new(key.get(..KEY_BYTES).unwrap_or(key))
 }
 
-/// The most recent slow requests, oldest first.
+/// The most recent slow reads and writes, each oldest first. A slow disk delays every write, which must not displace the reads.
 #[derive(Debug, Default)]
-pub(crate) struct SlowRequests(Mutex<VecDeque<SlowRequest>>);
+pub(crate) struct SlowRequests(Mutex<[VecDeque<SlowRequest>; 2]>);
 
 impl SlowRequests {
     /// Records a request that has just completed.
@@ -65,11 +67,13 @@ impl SlowRequests {
                 user_agent: request.client.user_agent,
             },
             duration_ms: (completed - request.arrived).as_secs_f64() * 1000.0,
+            bytes: Some(request.bytes as u64),
             stages: stages.flatten(),
             error: request.error,
         };
 
-        let mut requests = self.0.lock();
+        let mut kinds = self.0.lock();
+        let requests = &mut kinds[usize::from(request.is_write)];
         if requests.len() == CAPACITY {
             requests.pop_front();
         }
@@ -79,6 +83,9 @@ impl SlowRequests {
 
     /// Returns the requests, newest first.
     pub(crate) fn list(&self) -> Vec<SlowRequest> {
-        self.0.lock().iter().rev().cloned().collect()
+        let mut requests = Vec::from_iter(self.0.lock().iter().flatten().cloned());
+        requests.sort_by_key(|request| request.unix_ms);
+        requests.reverse();
+        requests
     }
 }

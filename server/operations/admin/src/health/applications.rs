@@ -27,7 +27,7 @@ const ADDRESSES_MAX: usize = 3;
 /// Time after the end of a warning about an application's connections in which a further one is only advice.
 const QUIET_PERIOD: Duration = Duration::from_hours(24);
 
-/// Keeps the sizes of the applications current while the store is more than half full.
+/// Keeps the sizes of the applications current while the store is more than half full, or Prometheus scrapes their shares.
 #[derive(Default)]
 pub(super) struct SizeMeasurement {
     last_duration: Duration,
@@ -40,7 +40,9 @@ impl Duty for SizeMeasurement {
 
     async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
         let start = Instant::now();
-        if member.needs_key_measurement() {
+        let has_applications = member.auth().store().restricted_users().next().is_some();
+        let is_scraped = member.telemetry().take_was_gathered() && has_applications;
+        if is_scraped || member.needs_key_measurement() {
             member.measure_keys(PAUSE_MAX).await;
         }
         self.last_duration = start.elapsed();

@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 
 use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Warning};
 use kvorum_admin_api::health::{CheckName, CheckSource, HealthCheck};
+use kvorum_admin_api::slowness::DiskSpeed;
 use kvorum_admin_api::{
-    CompactionPlan, HistoryPoint, HistoryRetention, LeaderChange, LeaderChangeCause, MemberId,
-    Pressure, format,
+    CompactionPlan, Forecast, HistoryPoint, HistoryRetention, LeaderChange, LeaderChangeCause,
+    MemberId, SpaceSample, Trend, format,
 };
 use kvorum_keys::inspect::Inspector;
 use kvorum_keys::text::quote;
@@ -20,6 +21,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::declared_hosts::{self, Absences};
 use super::error_rate::error_rate;
+use super::growth::Growth;
 use super::lost_files::{self, LostFiles};
 use super::space::{QUOTA_CLEAR, usage};
 use super::stuck_watchers::StuckWatchers;
@@ -88,6 +90,7 @@ pub(super) struct MemberChecks {
     absences: watch::Receiver<Absences>,
     tracker: Tracker,
     watchers: StuckWatchers,
+    growth: Growth,
     /// When the member last had no leader.
     last_leaderless: Timestamp,
     plans: Option<Plans>,
@@ -112,6 +115,7 @@ impl MemberChecks {
             absences,
             tracker: Tracker::default(),
             watchers: StuckWatchers::default(),
+            growth: Growth::default(),
             last_leaderless: Timestamp::EPOCH,
             plans: None,
             plans_job: BlockingJob::default(),
@@ -139,6 +143,20 @@ impl MemberChecks {
         let is_measured = latest.disk_free_bytes > 0 || self.handle.space_status().is_disk_full;
         let disk_free_bytes = is_measured.then_some(latest.disk_free_bytes);
 
+        let sample = SpaceSample {
+            at_s: status.uptime_s,
+            lasting_bytes: db_size,
+            history_bytes: status.db_size.unsigned_abs().saturating_sub(db_size),
+            free_bytes: disk_free_bytes,
+        };
+        // A member that catches up grows much faster than its cluster.
+        let forecast = if self.handle.is_ready() {
+            self.growth.add(sample, quota)
+        } else {
+            Forecast::default()
+        };
+        let imminent = |trend: Option<Trend>| trend.filter(|trend| trend.is_imminent);
+
         let compact_revision = self.plan_compaction(db_size, quota).await;
 
         let now = Timestamp::now();
@@ -147,7 +165,7 @@ impl MemberChecks {
         // The others are about the whole cluster, and are not part of the report.
         results.retain(|check| check.name.source().is_member());
         results.extend(super::formation::formation(&self.handle));
-        results.extend(self.disk_space(latest.disk_free_bytes));
+        results.extend(self.disk_space(latest.disk_free_bytes, imminent(forecast.disk)));
         results.extend(slow_disk(
             &self.handle.identity().name,
             &points,
@@ -175,6 +193,8 @@ impl MemberChecks {
             quota,
             is_quota_locked: settings.is_local(QUOTA_BACKEND_BYTES),
             disk_free_bytes,
+            forecast,
+            quota_trend: imminent(forecast.quota),
             compact_revision,
             unreachable: self.unreachable(),
             listed_hosts: declared_hosts::listed_hosts(&self.handle, &self.absences.borrow()),
@@ -253,18 +273,21 @@ impl MemberChecks {
             .or_else(|| is_window_short.then(|| HealthCheck::unknown(CheckName::ErrorRate)))
     }
 
-    fn disk_space(&self, free_bytes: u64) -> Option<HealthCheck> {
+    fn disk_space(&self, free_bytes: u64, trend: Option<Trend>) -> Option<HealthCheck> {
         let name = CheckName::DiskSpace;
         let member = &self.handle.identity().name;
-        let mut check = if !self.handle.space_status().is_disk_full {
-            if !self.handle.space_status().is_disk_low {
-                return None;
-            }
+        let space = self.handle.space_status();
+        let forecast = trend.map(|trend| format!("{} ", trend.of_disk(member).text));
+        let mut check = if !space.is_disk_full && !space.is_disk_low {
+            let detail = forecast? + "Find out what writes to it, or enlarge it.";
+            HealthCheck::new(name, Warning, "Disk filling up", detail)
+        } else if !space.is_disk_full {
             let detail = format!(
                 "The disk of {member} has {} left. Part of that is reserved, so the disk counts as full after {} of \
-                 new data. Free some space, or enlarge the disk.",
+                 new data. {}Free some space, or enlarge the disk.",
                 format::bytes(free_bytes),
-                format::bytes(self.handle.put_space_bytes())
+                format::bytes(self.handle.put_space_bytes()),
+                forecast.unwrap_or_default()
             );
             HealthCheck::new(name, Warning, "Low disk space", detail)
         } else if self.handle.is_self_arbiter() == Some(true) {
@@ -381,7 +404,7 @@ const fn warm_up_s(name: CheckName) -> u64 {
     }
 }
 
-/// Evaluates the median of the fsync latencies (p99) of each second.
+/// Reports fsyncs that are very slow for most of the time: the median of the p99 of each second decides.
 pub(super) fn slow_disk(
     member: &str,
     points: &[HistoryPoint],
@@ -415,20 +438,14 @@ pub(super) fn slow_disk(
         Warning
     };
 
-    let explanation = match Pressure::mean(points) {
-        Some(pressure) if pressure.is_cpu_starved() => format!(
-            "{}, so the cause may be a starved CPU rather than the disk.",
-            pressure.describe()
-        ),
-        Some(pressure) => format!("{}.", pressure.describe()),
-        None => "Every write waits for an fsync.".to_owned(),
+    let speed = DiskSpeed::of(points, 1)?;
+    let (title, advice) = if speed.is_cpu_starved {
+        ("Starved CPU", "Find out what uses or limits the CPU.")
+    } else {
+        ("Slow disk", "Every write waits for an fsync.")
     };
-    let detail = format!(
-        "In the last minute, a WAL fsync on {member} took {} or longer during half of the time with writes. \
-         {explanation}",
-        format::millis(typical_ms)
-    );
-    let check = HealthCheck::new(name, severity, "Slow disk", detail);
+    let detail = format!("{} {advice}", speed.finding(member).text);
+    let check = HealthCheck::new(name, severity, title, detail);
     Some(check.with_remedy(link("View latency", "/metrics/latency")))
 }
 

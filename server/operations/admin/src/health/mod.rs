@@ -4,6 +4,7 @@
 //! and adds the checks of the cluster (`cluster_checks`). A `tracker` supplies the start times and the last known
 //! values. Start reading at [`monitor()`].
 
+mod application_metrics;
 mod applications;
 mod availability;
 mod backups;
@@ -14,6 +15,7 @@ mod declared_hosts;
 mod error_rate;
 pub mod forced_recovery;
 mod formation;
+mod growth;
 mod lost_files;
 mod member_checks;
 mod membership;

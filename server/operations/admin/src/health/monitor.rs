@@ -13,6 +13,7 @@ use kvorum_trust::MemberCa as _;
 use prometheus::GaugeVec;
 use tokio::sync::watch;
 
+use super::application_metrics::ApplicationMetrics;
 use super::applications::{RejectionSearch, SizeMeasurement};
 use super::cluster_checks::ClusterChecks;
 use super::cluster_input::ClusterInput;
@@ -98,6 +99,7 @@ struct ClusterEvaluation {
     backups_failed_for: watch::Sender<Duration>,
     status: GaugeVec,
     metrics: ClusterMetrics,
+    applications: ApplicationMetrics,
     cluster: ClusterChecks,
     started: Instant,
     /// The warnings about shares at the last step.
@@ -123,6 +125,7 @@ impl ClusterEvaluation {
             backups_failed_for,
             status,
             metrics: ClusterMetrics::new(&admin.member),
+            applications: ApplicationMetrics::new(admin.member.registry()),
             cluster: ClusterChecks::default(),
             started: Instant::now(),
             shares: Vec::new(),
@@ -163,6 +166,7 @@ impl ClusterEvaluation {
             dismissed: handle.settings().view().list(DISMISSED_ADVICE),
         };
         self.metrics.update(input.overview);
+        self.applications.update(handle);
         (reports.request, self.cluster.evaluate(&input))
     }
 }

@@ -31,17 +31,26 @@ pub(super) fn quota(input: &ClusterInput<'_>, tracker: &Tracker) -> Option<Healt
         return Some(HealthCheck::unknown(name));
     };
 
+    let trends = input
+        .reporting()
+        .filter_map(|(_, report)| report.quota_trend);
+    let soonest = trends.min_by_key(|trend| trend.full_in_s);
+    let forecast = soonest.map(|trend| format!("{} ", trend.of_quota().text));
+
     // A member that has not reported has the same data, so its quota is not awaited.
     if used(fullest) < tracker.threshold(name, "", QUOTA_FAIL, QUOTA_CLEAR) {
-        return None;
+        let detail = forecast? + "Writes are then rejected. Find out which keys grow.";
+        let check = HealthCheck::new(name, Warning, "Quota filling up", detail);
+        return Some(check.with_remedy(link("View storage", "/storage")));
     }
 
     let (remedy, advice) = quota_remedy(input, fullest);
     let detail = format!(
-        "The database uses {} of its quota ({} of {}); at 100 % writes are rejected. {advice}",
+        "The database uses {} of its quota ({} of {}); at 100 % writes are rejected. {}{advice}",
         format::percent(used(fullest)),
         format::bytes(fullest.db_size),
         format::bytes(fullest.quota),
+        forecast.unwrap_or_default(),
     );
     Some(HealthCheck::new(name, Warning, "Quota nearly full", detail).with_remedy(remedy))
 }

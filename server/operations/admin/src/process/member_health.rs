@@ -1,7 +1,7 @@
 //! What a member contributes to the health checks of the cluster.
 
 use kvorum_admin_api::health::{CheckName, HealthCheck};
-use kvorum_admin_api::{BackupReport, MemberId};
+use kvorum_admin_api::{BackupReport, Forecast, MemberId, Trend};
 use kvorum_member::MemoryUsage;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -19,6 +19,12 @@ pub(crate) struct MemberHealth {
     pub(crate) is_quota_locked: bool,
     /// Free disk space, in bytes; `None` before the first measurement.
     pub(crate) disk_free_bytes: Option<u64>,
+    /// When its disk or the quota will be full. The other members get it with a query of the disk.
+    #[serde(skip)]
+    pub(crate) forecast: Forecast,
+    /// The growth toward the quota, if that is a warning.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) quota_trend: Option<Trend>,
     /// Revision of the smallest compaction that resolves the `quota` check; `None` if none does, or none is needed.
     pub(crate) compact_revision: Option<i64>,
     /// IDs of the members that this one has not reached for some seconds.

@@ -3,21 +3,25 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::{Duration, Instant};
 
 use kvorum_admin_api::deliveries::{Deliveries, ExportReport, WatchedRange, WatchingInstance};
+use kvorum_admin_api::health::CheckSeverity;
 use kvorum_admin_api::{ByteString, MemberReport};
+use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::watch::WatcherStatus;
+use kvorum_member::duty::{self, Duty, Failure, Needs};
 use kvorum_member::{MemberHandle, REPORTED_KEY_BYTES_MAX};
 use kvorum_proto::prefix_range_end;
+use kvorum_telemetry::Condition;
 use kvorum_telemetry::clients::instances::InstanceId;
+
+use super::saved_watches::{self, Range};
 
 /// Number of open watches that are examined, those furthest behind first.
 const WATCHES_MAX: usize = 50_000;
 /// Maximum number of instances in the ranges of one member's report.
 const INSTANCES_MAX: usize = 2000;
-
-/// Start and end, as in a watch request.
-type Range = (Vec<u8>, Vec<u8>);
 
 /// A range and an instance that watches it. Single keys sort last, so they are the first to be left out.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -26,6 +30,17 @@ struct WatchingId {
     range: Range,
     user: String,
     address: Option<IpAddr>,
+}
+
+impl WatchingId {
+    fn new(range: Range, instance: &WatchingInstance) -> Self {
+        Self {
+            is_single_key: range.1.is_empty(),
+            range,
+            user: instance.user.clone(),
+            address: (instance.address.parse().ok().as_ref()).map(IpAddr::to_canonical),
+        }
+    }
 }
 
 /// One watch for each range and instance.
@@ -48,12 +63,7 @@ impl Merged {
             gone_ms => (gone_ms, Reverse(false), None, 0),
         };
 
-        let id = WatchingId {
-            is_single_key: range.1.is_empty(),
-            range,
-            user: new.user.clone(),
-            address: new.address.parse().ok().as_ref().map(IpAddr::to_canonical),
-        };
+        let id = WatchingId::new(range, &new);
         let known = self.instances.remove(&id);
         let both = || known.iter().chain([&new]);
         let watches = both().map(|instance| instance.watches).sum();
@@ -71,6 +81,11 @@ impl Merged {
                 ..kept
             },
         );
+    }
+
+    fn add_unless_known(&mut self, range: Range, instance: WatchingInstance) {
+        let id = WatchingId::new(range, &instance);
+        self.instances.entry(id).or_insert(instance);
     }
 
     /// Adds a watch of this member. It never keeps more than the report has room for, however many watches there are.
@@ -151,10 +166,14 @@ impl Merged {
     }
 }
 
-/// Returns the open and the ended watches of this member.
+/// Returns the open and the ended watches of this member, after asking its clients to confirm their events.
 pub(crate) async fn report(member: &MemberHandle) -> Deliveries {
     member.confirm_deliveries().await;
+    known(member)
+}
 
+/// Returns the open and the ended watches of this member, including those that it had saved before its start.
+fn known(member: &MemberHandle) -> Deliveries {
     let list = member.watches(WATCHES_MAX);
     let mut merged = Merged::default();
     for watch in &list.watches {
@@ -178,6 +197,9 @@ pub(crate) async fn report(member: &MemberHandle) -> Deliveries {
             Some(gone_ms),
         );
     }
+    for (range, instance) in saved_watches::load(member) {
+        merged.add_unless_known(range, instance);
+    }
     for (instance, prefix, report) in member.telemetry().instances().exports() {
         merged.add_export(instance, prefix, report);
     }
@@ -187,6 +209,48 @@ pub(crate) async fn report(member: &MemberHandle) -> Deliveries {
         ranges: merged.into_ranges(),
         is_complete,
         known_ms: member.uptime_ms(),
+    }
+}
+
+/// Saves who watches which range on this member, so that its next run knows the instances that have not returned.
+#[derive(Debug, Default)]
+pub struct WatchSaver {
+    pause: Duration,
+}
+
+impl WatchSaver {
+    /// Pause after a write, which bounds the writes that clients with short watches cause.
+    const SAVED_PAUSE: Duration = Duration::from_mins(1);
+    /// Shortest pause, in multiples of the time that it took to list the watches.
+    const PAUSE_FACTOR: u32 = 500;
+}
+
+impl Duty for WatchSaver {
+    const NAME: &'static str = "save the list of watching instances";
+    const INTERVAL: Duration = Duration::from_secs(10);
+    const NEEDS: Needs = Needs::Ready;
+    const PAUSES_FIRST: bool = true;
+    /// Only the lists of instances lack something.
+    const FAILS_AS: Condition = duty::failing(CheckSeverity::Advice);
+
+    async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
+        if member.feature_level().level < FeatureLevel::V0_7 {
+            return Ok(());
+        }
+
+        let start = Instant::now();
+        let ranges = known(member).ranges;
+        self.pause = (start.elapsed() * Self::PAUSE_FACTOR).min(Self::SAVED_PAUSE);
+
+        if saved_watches::save(member, &ranges).await? {
+            tracing::debug!("saved the list of watching instances");
+            self.pause = Self::SAVED_PAUSE;
+        }
+        Ok(())
+    }
+
+    fn interval(&self) -> Duration {
+        self.pause.max(Self::INTERVAL)
     }
 }
 

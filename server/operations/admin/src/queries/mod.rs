@@ -7,6 +7,7 @@ pub mod deliveries;
 pub(crate) mod disk;
 mod query;
 pub(crate) mod recovery;
+mod saved_watches;
 pub(crate) mod watches;
 
 use std::time::Duration;
@@ -209,8 +210,11 @@ async fn serve_locally(
         MemberQuery::Disk => {
             // Accesses the file system, which blocks on a stalled disk.
             let handle = handle.clone();
-            let report = tokio::task::spawn_blocking(move || disk::report(&handle))
+            let forecast = process.health.local().unwrap_or_default().forecast;
+            let measuring = tokio::task::spawn_blocking(move || disk::report(&handle, forecast));
+            let report = tokio::time::timeout(QUERY_TIMEOUT, measuring)
                 .await
+                .map_err(|_| "the disk does not respond")?
                 .map_err(|error| error.to_string())?;
             Disk::reply(report.map_err(|error| format!("failed to measure the disk: {error}"))?)
         }

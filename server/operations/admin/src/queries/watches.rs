@@ -77,7 +77,7 @@ pub(crate) fn describe(watch: &ClientWatch) -> String {
     }
 }
 
-/// Groups watches by what they watch and by client. Returns the lagging groups first, then the largest.
+/// Groups watches by what they watch and by client. Returns the lagging groups first, then the busiest, then the largest.
 fn group(watches: &[ClientWatch]) -> Vec<WatchSummary> {
     let mut folders: BTreeMap<&[u8], BTreeSet<&[u8]>> = BTreeMap::new();
     for watch in watches {
@@ -103,7 +103,14 @@ fn group(watches: &[ClientWatch]) -> Vec<WatchSummary> {
 
     groups.sort_by_cached_key(|(_, watches)| {
         let is_lagging = watches.iter().any(|watch| watch.status.is_lagging);
-        Reverse((is_lagging, watches.len()))
+        let per_hour = |watch: &&ClientWatch| {
+            watch.status.events.saturating_mul(3_600_000) / watch.age_ms.max(1000)
+        };
+        Reverse((
+            is_lagging,
+            watches.iter().map(per_hour).max(),
+            watches.len(),
+        ))
     });
     let listed = groups.iter().take(GROUPS_MAX);
     listed

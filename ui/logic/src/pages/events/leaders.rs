@@ -1,9 +1,9 @@
 //! The tiles about the time without a leader.
 
-use kvorum_admin_api::availability::Availability;
+use kvorum_admin_api::availability::{Availability, describe_duration};
 use kvorum_admin_api::{LeaderChange, explain, format};
 
-use crate::charts::outages::{overlap, period, periods};
+use crate::charts::outages::{overlap, periods};
 use crate::charts::plot::TimeRange;
 use crate::components::tile::Stat;
 
@@ -36,7 +36,7 @@ impl Pauses {
         let mut pauses: Vec<(Option<u64>, String)> = Vec::new();
         let (mut is_upper_bound, mut is_warning) = (false, false);
         for outage in &availability.outages {
-            let (start_ms, end_ms) = period(outage, availability.until_unix_ms);
+            let (start_ms, end_ms) = outage.period(availability.until_unix_ms);
             if overlap((start_ms, end_ms), (time.start_ms(), time.end_ms)) {
                 let within_ms = end_ms.min(time.end_ms) - start_ms.max(time.start_ms());
                 pauses.push((outage.duration_ms.map(|_| within_ms), outage.describe()));
@@ -63,15 +63,11 @@ impl Pauses {
         };
 
         let is_incomplete = pauses.iter().any(|(ms, _)| ms.is_none());
-        let sign = match (is_incomplete, is_upper_bound) {
-            (true, true) => "about ",
-            (true, false) => "≥ ",
-            (false, true) => "≤ ",
-            (false, false) => "",
-        };
-        let show = |ms: u64| match ms {
-            0 if is_incomplete => "Unknown".to_owned(),
-            _ => format!("{sign}{}", format::short_duration(ms)),
+        let show = |ms: u64| match (is_incomplete, is_upper_bound) {
+            (true, _) if ms == 0 => "Unknown".to_owned(),
+            (true, true) => format!("about {}", format::short_duration(ms)),
+            (true, false) => format!("≥ {}", format::short_duration(ms)),
+            (false, _) => describe_duration(Some(ms), is_upper_bound),
         };
         let total_ms: u64 = pauses.iter().filter_map(|(ms, _)| *ms).sum();
 
@@ -119,10 +115,13 @@ mod tests {
 
     #[test]
     fn pause_after_a_power_failure_is_an_upper_bound() {
-        let mut availability = report(&[(600_000, Some(53_000))]);
+        let mut availability = report(&[(600_000, Some(52_300))]);
         availability.outages[0].is_upper_bound = true;
 
         let pauses = Pauses::new(&[], Some(&availability), HOUR);
-        assert_eq!([pauses.total.value, pauses.longest.value], ["≤ 53 s"; 2]);
+        assert_eq!(
+            [pauses.total.value, pauses.longest.value],
+            ["up to 53 s"; 2]
+        );
     }
 }

@@ -1,40 +1,32 @@
-//! Where the time of a write goes.
+//! The tiles above the charts of the commit latency.
 
-use kvorum_admin_api::{Latency, format};
+use kvorum_admin_api::slowness::Diagnosis;
+use kvorum_admin_api::{Latency, Verdict};
 
-use crate::charts::lines::Members;
-use crate::charts::pressure::Slowdown;
+use crate::charts::lines::{Members, Quantile};
 use crate::components::tile::Stat;
 
-const STAGES: [(&str, Latency); 4] = [
-    ("Queue", Latency::Waiting),
-    ("WAL fsync", Latency::LogSync),
-    ("Replication", Latency::Replication),
-    ("Apply", Latency::Apply),
-];
-
-/// Returns the name and the estimated p99, in milliseconds, of the stage whose p99 is highest.
-pub fn slowest_stage(members: Members<'_>) -> Option<(&'static str, f64)> {
-    let p99s = STAGES
-        .into_iter()
-        .filter_map(|(name, stage)| Some((name, members.quantiles(stage)?.p99_ms)));
-    p99s.max_by(|a, b| a.1.total_cmp(&b.1))
+/// Returns the time and the value of the highest point in the chart of the p99, in milliseconds.
+pub fn highest_p99(members: Members<'_>) -> Option<(u64, f64)> {
+    let lines = members.each_latency(Latency::Commit, Quantile::P99);
+    let points = lines.into_iter().flat_map(|line| line.points);
+    let values = points.filter_map(|(unix_ms, ms)| Some((unix_ms, ms?)));
+    values.max_by(|a, b| a.1.total_cmp(&b.1))
 }
 
-/// Names the slowest stage, unless a starved CPU makes the stages' times meaningless.
-pub fn describe_slowest_stage(stage: Option<(&str, f64)>, slowdown: Option<&Slowdown>) -> Stat {
-    match (slowdown.and_then(Slowdown::starved_host), stage) {
-        (Some(host), _) => {
-            Stat::new("CPU wait", format!("the CPU of {host} was starved")).warn_if(true)
-        }
-        (None, Some((name, ms))) => Stat::new(name, format!("p99 of about {}", format::millis(ms))),
-        (None, None) => Stat::new("–", ""),
+/// Names the cause of slow writes.
+pub fn describe_cause(diagnosis: &Diagnosis) -> Stat {
+    match (&diagnosis.cause, diagnosis.finding.verdict) {
+        (Some((cause, member)), _) => Stat::new(cause.name(), format!("on {member}")).warn_if(true),
+        (None, Verdict::Good) => Stat::new("None", "writes are fast"),
+        (None, Verdict::Unknown) => Stat::new("–", ""),
+        (None, Verdict::Warning | Verdict::Critical) => Stat::new("Unknown", ""),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use kvorum_admin_api::{LatencyQuantiles, MemberResponse, Pressure};
+    use kvorum_admin_api::{LatencyQuantiles, MemberResponse};
 
     use super::*;
     use crate::charts::history::tests::quiet_hour;
@@ -51,25 +43,15 @@ mod tests {
             p99_ms: 7520.0,
         });
 
-        let stage = slowest_stage(Members::new(&history, None));
-
-        assert_eq!(stage, Some(("Replication", 800.0)));
+        let members = Members::new(&history, None);
+        let stage = members.quantiles(Latency::Replication);
+        assert_eq!(stage.map(|stage| stage.p99_ms), Some(800.0));
+        assert_eq!(highest_p99(members).map(|(_, ms)| ms), Some(800.0));
     }
 
     #[test]
-    fn starved_cpu_is_not_blamed_on_fsync() {
-        let blamed = |cpu_percent, io_percent| {
-            let pressure = Pressure {
-                cpu_percent,
-                io_percent,
-            };
-            let slowdown = Slowdown {
-                busiest: Some(("a".to_owned(), pressure)),
-            };
-            describe_slowest_stage(Some(("WAL fsync", 800.0)), Some(&slowdown)).value
-        };
-
-        assert_eq!(blamed(80.0, 2.0), "CPU wait");
-        assert_eq!(blamed(5.0, 60.0), "WAL fsync");
+    fn slow_writes_without_a_measured_pressure_have_no_known_cause() {
+        let diagnosis = Members::new(&quiet_hour(), None).diagnosis();
+        assert_eq!(describe_cause(&diagnosis).value, "Unknown");
     }
 }

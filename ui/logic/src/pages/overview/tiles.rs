@@ -6,16 +6,15 @@ use kvorum_admin_api::LeaderChangeCause;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_admin_api::health::{CheckRemedy, Severity, leader_of_others, member_label};
 use kvorum_admin_api::quorum::Quorum;
+use kvorum_admin_api::slowness::{self, SLOW_MS};
 use kvorum_admin_api::{
     HistoryPoint, Latency, LatencyQuantiles, LeaderChange, Overview, explain, format,
 };
 
 use crate::charts::history::SpanHistory;
 use crate::charts::leadership;
-use crate::charts::lines::member_name;
 use crate::charts::lines::{Line, Members};
 use crate::charts::plot::{self, TimeRange, Unit};
-use crate::charts::pressure::SLOW_MS;
 use crate::components::tile::Stat;
 
 /// Time for which the cause of an unplanned leader change is pointed out.
@@ -55,6 +54,8 @@ pub struct RangeSummary {
     is_absolute: bool,
     first_keys: Option<f64>,
     last_keys: Option<f64>,
+    /// True if only coarser points than the range asks for are left, so that they do not begin and end with it.
+    is_coarse: bool,
     last_watchers: Option<f64>,
     last_leader: Option<String>,
     writes_per_s: Option<f64>,
@@ -62,6 +63,8 @@ pub struct RangeSummary {
     commit: Option<LatencyQuantiles>,
     /// Name and p99 of the member with the slowest fsyncs.
     slowest_fsync: Option<(String, f64)>,
+    /// True if a disk is the reason for slow fsyncs.
+    is_disk_slow: bool,
     /// Name and last free disk space of each member.
     free_bytes: Vec<(String, u64)>,
 }
@@ -78,6 +81,8 @@ impl RangeSummary {
             time,
             is_absolute: history.span.end_unix_s.is_some(),
             first_keys,
+            is_coarse: (members.reports().filter_map(|points| points.first()))
+                .any(|first| first.resolution_s > history.response.step_s),
             last_keys: plot::value_at(&keys.points, time.end_ms),
             last_watchers: plot::value_at(&watcher_counts(members).points, time.end_ms),
             last_leader: members.leader(),
@@ -85,15 +90,15 @@ impl RangeSummary {
             events_per_s: members.rate(&|point| Some(point.watch_events_per_s)),
             commit: members.quantiles(Latency::Commit),
             slowest_fsync: members.slowest(Latency::Fsync),
+            is_disk_slow: slowness::disk_speed(&history.response, None)
+                .verdict
+                .is_bad(),
             free_bytes: history
                 .response
                 .members
                 .iter()
                 .filter_map(|member| {
-                    Some((
-                        member_name(member),
-                        member.report()?.last()?.disk_free_bytes,
-                    ))
+                    Some((member.label(), member.report()?.last()?.disk_free_bytes))
                 })
                 .collect(),
         }
@@ -203,7 +208,8 @@ fn keys(count: Option<f64>, range: &RangeSummary) -> Stat {
         (None | Some(0), Some(writes)) => writes,
         (Some(growth), Some(writes)) => {
             let sign = if growth > 0 { "+" } else { "" };
-            format!("{sign}{} · {writes}", format::signed(growth))
+            let about = if range.is_coarse { "about " } else { "" };
+            format!("{about}{sign}{} · {writes}", format::signed(growth))
         }
     };
     Stat::measured(count, Unit::Count, "", note)
@@ -237,7 +243,7 @@ fn commit(range: &RangeSummary) -> Stat {
         None => range.describe_absence("writes"),
     };
     let p99_ms = range.commit.map(|commit| commit.p99_ms);
-    latency(p99_ms, "p99", note)
+    latency(p99_ms, "p99", note, p99_ms > Some(SLOW_MS))
 }
 
 fn disk(range: &RangeSummary) -> Stat {
@@ -245,12 +251,12 @@ fn disk(range: &RangeSummary) -> Stat {
         Some((name, p99_ms)) => (Some(*p99_ms), format!("on {name}")),
         None => (None, range.describe_absence("fsyncs")),
     };
-    latency(p99_ms, "fsync p99", note)
+    latency(p99_ms, "fsync p99", note, range.is_disk_slow)
 }
 
-fn latency(p99_ms: Option<f64>, suffix: &str, note: String) -> Stat {
+fn latency(p99_ms: Option<f64>, suffix: &str, note: String, is_slow: bool) -> Stat {
     Stat {
-        value_severity: (p99_ms > Some(SLOW_MS)).then_some(Severity::Warning),
+        value_severity: is_slow.then_some(Severity::Warning),
         ..Stat::measured(p99_ms, Unit::Millis, suffix, note)
     }
 }

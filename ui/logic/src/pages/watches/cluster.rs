@@ -8,7 +8,6 @@ use kvorum_admin_api::{
 };
 
 use crate::charts::history::missing;
-use crate::charts::lines::member_name;
 use crate::text::bytes;
 
 /// Number of watches opened per minute at which a client is flagged. Normal clients open this many only at startup.
@@ -125,10 +124,19 @@ impl WatchLine {
             ]
             .join("\n"),
             member_id: member.member_id,
-            member_name: member_name(member),
+            member_name: member.label(),
             range,
             watch: watch.clone(),
             rates: Vec::new(),
+        }
+    }
+
+    /// Returns the changes per second in the recent polls or, until those say enough, since the watch was opened.
+    pub fn average_per_s(&self) -> f64 {
+        if self.rates.len() < TREND_LEN {
+            self.watch.changes as f64 * 1000.0 / self.watch.age_ms.max(1000) as f64
+        } else {
+            self.rates.iter().sum::<f64>() / TREND_LEN as f64
         }
     }
 

@@ -3,10 +3,9 @@
 use kvorum_admin_api::deliveries::{
     ExportFailure, ExportReport, GONE_RETENTION_MS, WatchedRange, WatchingInstance,
 };
-use kvorum_admin_api::{ByteString, WatchSummary, format};
+use kvorum_admin_api::{ByteString, Finding, Verdict, WatchSummary, format};
 
 use super::cluster::describe_range;
-use crate::components::status::Status;
 use crate::sort::sort_by_key;
 
 /// The limit of the words, for a tooltip.
@@ -74,13 +73,13 @@ impl Progress {
         }
     }
 
-    const fn level(self) -> &'static str {
+    const fn verdict(self) -> Verdict {
         match self {
             Self::Rejected | Self::Missed | Self::Behind | Self::GoneUnconfirmed | Self::Gone => {
-                "warning"
+                Verdict::Warning
             }
-            Self::Delivered | Self::Applied => "good",
-            Self::Sending | Self::Unknown | Self::Applying | Self::StartedLater => "unknown",
+            Self::Delivered | Self::Applied => Verdict::Good,
+            Self::Sending | Self::Unknown | Self::Applying | Self::StartedLater => Verdict::Unknown,
         }
     }
 }
@@ -121,7 +120,7 @@ pub fn covers(range: &WatchedRange, key: &[u8]) -> bool {
 }
 
 /// Returns the instances with their status for the change at `revision`, those that lack it first.
-pub fn instances(range: &WatchedRange, revision: i64) -> Vec<(&WatchingInstance, Status)> {
+pub fn instances(range: &WatchedRange, revision: i64) -> Vec<(&WatchingInstance, Finding)> {
     let mut instances = Vec::from_iter(&range.instances);
     sort_by_key(&mut instances, |instance| {
         Progress::of(range, instance, revision)
@@ -133,7 +132,7 @@ pub fn instances(range: &WatchedRange, revision: i64) -> Vec<(&WatchingInstance,
         .collect()
 }
 
-fn status(range: &WatchedRange, instance: &WatchingInstance, revision: i64) -> Status {
+fn status(range: &WatchedRange, instance: &WatchingInstance, revision: i64) -> Finding {
     let progress = Progress::of(range, instance, revision);
     let gone = format::duration(instance.gone_ms.unwrap_or_default());
     let text = match progress {
@@ -160,14 +159,11 @@ fn status(range: &WatchedRange, instance: &WatchingInstance, revision: i64) -> S
         Progress::Delivered => "Delivered".to_owned(),
         Progress::StartedLater => "Began to watch after it".to_owned(),
     };
-    Status {
-        level: progress.level(),
-        text,
-    }
+    progress.verdict().because(text)
 }
 
 /// Says to how many instances the change at `revision` was delivered. `is_complete` is `false` if there may be others.
-pub fn summary(range: &WatchedRange, revision: i64, is_complete: bool) -> Status {
+pub fn summary(range: &WatchedRange, revision: i64, is_complete: bool) -> Finding {
     let all = Vec::from_iter(
         range
             .instances
@@ -207,13 +203,13 @@ pub fn summary(range: &WatchedRange, revision: i64, is_complete: bool) -> Status
         }
     }
 
-    let level = all.iter().min().map_or("unknown", |worst| worst.level());
+    // An instance that began later is not owed the change.
+    let owed = all.iter().filter(|one| **one != Progress::StartedLater);
+    let verdict = Verdict::of_all(owed.map(|progress| progress.verdict()));
     if is_complete {
-        return Status { level, text };
-    }
-    Status {
-        level: if level == "good" { "unknown" } else { level },
-        text: text + "; others are unknown",
+        verdict.because(text)
+    } else {
+        (verdict.max(Verdict::Unknown)).because(text + "; others are unknown")
     }
 }
 
@@ -223,7 +219,7 @@ pub fn describe_known_time(known_ms: u64) -> String {
         return String::new();
     }
     format!(
-        "A member started {} ago. Instances that left it before then are not listed.",
+        "A member started {} ago. Instances that watched a single key through it, or began just before that, may be missing.",
         format::duration(known_ms)
     )
 }
@@ -300,14 +296,14 @@ pub(super) mod tests {
             ),
         ] {
             let status = summary(&range("/a/", instances), 10, is_complete);
-            assert_eq!((status.level, &*status.text), (level, text));
+            assert_eq!((status.verdict.word(), &*status.text), (level, text));
         }
     }
 
     /// Returns the level and the text of the only instance of a range.
     fn state(range: &WatchedRange, revision: i64) -> String {
         let (_, status) = &instances(range, revision)[0];
-        format!("{}: {}", status.level, status.text)
+        format!("{}: {}", status.verdict.word(), status.text)
     }
 
     #[test]

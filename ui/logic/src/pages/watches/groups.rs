@@ -4,12 +4,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_admin_api::deliveries::{Deliveries, LatestChange, WatchedRange, WatchingInstance};
-use kvorum_admin_api::format;
+use kvorum_admin_api::{Finding, format};
 
 use super::cluster::{ClusterWatches, WatchLine};
 use super::delivery;
 use crate::changes_url::ChangesUrl;
-use crate::components::status::Status;
 use crate::sort::{sort_by, sort_by_key};
 use crate::text::bytes;
 use crate::text::client_name::describe_client;
@@ -39,6 +38,8 @@ pub struct Row {
     pub watches: u64,
     /// Changes per second at each poll, oldest first.
     pub rates: Vec<f64>,
+    /// Average changes per second of the busiest part.
+    pub average_per_s: f64,
     /// What is known to be wrong. `None` does not mean that the clients have read their events.
     pub problem: Option<String>,
     /// Rows that appear when this one is expanded.
@@ -50,17 +51,22 @@ pub struct Row {
     /// For an instance, how far events were delivered, and through which member.
     pub position: String,
     /// To whom the latest change was delivered.
-    pub delivery: Option<Status>,
+    pub delivery: Option<Finding>,
 }
 
 impl Row {
     fn needs_attention(&self) -> bool {
         let delivery = self.delivery.as_ref();
-        self.problem.is_some() || delivery.is_some_and(|status| status.level == "warning")
+        self.problem.is_some() || delivery.is_some_and(|status| status.verdict.is_bad())
+    }
+
+    /// Returns the magnitude of its rate. It changes only by a factor of two, so that rows do not move with every poll.
+    fn activity(&self) -> Option<u32> {
+        ((self.average_per_s * 3600.0) as u64).checked_ilog2()
     }
 }
 
-/// Groups the watches that match `filter`. Rows with a problem come first, then the largest.
+/// Groups the watches that match `filter`. Rows with a problem come first, then the busiest, then the largest.
 pub fn rows(cluster: &ClusterWatches, grouping: Grouping, filter: &str) -> Vec<Row> {
     let filter = filter.trim().to_lowercase();
     let is_match = |text: &str| text.to_lowercase().contains(&filter);
@@ -100,7 +106,7 @@ pub fn rows(cluster: &ClusterWatches, grouping: Grouping, filter: &str) -> Vec<R
 
     // The sort is stable, so ties stay in name order, and rows do not move between polls.
     sort_by_key(&mut rows, |row| {
-        Reverse((row.needs_attention(), row.watches))
+        Reverse((row.needs_attention(), row.activity(), row.watches))
     });
     rows
 }
@@ -176,7 +182,7 @@ fn add_delivery(
 }
 
 /// `watches` are the parts for the open watches of the range, through which one can be canceled.
-fn instance_part(instance: &WatchingInstance, status: Status, watches: &[Row]) -> Row {
+fn instance_part(instance: &WatchingInstance, status: Finding, watches: &[Row]) -> Row {
     let own = watches.iter().find(|part| {
         part.line.as_ref().is_some_and(|WatchLine { watch, .. }| {
             watch.addresses == 1
@@ -259,6 +265,7 @@ fn group(cluster: &ClusterWatches, grouping: Grouping, name: String, lines: &[&W
         detail: list(others.collect()),
         watches: lines.iter().map(|line| line.watch.watches).sum(),
         rates: combined_rates(lines),
+        average_per_s: (lines.iter().map(|line| line.average_per_s())).fold(0.0, f64::max),
         problem,
         parts,
         ..Row::default()
@@ -394,6 +401,25 @@ mod tests {
                 "/flags/* | shop | 1 | [1.0] | 1 behind by 40 revisions",
             ]
         );
+    }
+
+    #[test]
+    fn trouble_comes_first_and_then_the_busiest() {
+        let slow = WatchSummary {
+            lagging: 1,
+            ..watch("shop", "/slow/", 1, 0)
+        };
+        let watches = vec![
+            watch("shop", "/many/", 50, 1),
+            watch("shop", "/busy/", 1, 900),
+            slow,
+        ];
+        let cluster = ClusterWatches::merge(&[report("a", watches)], 0, &ClusterWatches::default());
+
+        let names = rows(&cluster, Grouping::ByKey, "")
+            .into_iter()
+            .map(|row| row.name);
+        assert_eq!(Vec::from_iter(names), ["/slow/*", "/busy/*", "/many/*"]);
     }
 
     #[test]

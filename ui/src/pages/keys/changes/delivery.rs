@@ -87,7 +87,7 @@ fn range_view(
         .map_or(last_revision, |latest| latest.revision.min(last_revision));
 
     let mut instances = delivery::instances(range, revision);
-    instances.retain(|(_, status)| is_expanded || status.level == "warning");
+    instances.retain(|(_, status)| is_expanded || status.verdict.is_bad());
     let unlisted = instances.len().saturating_sub(INSTANCES_MAX) as u64;
     let more = (unlisted > 0).then(
         || view! { <li class="muted">{format!("and {} more", format::count(unlisted))}</li> },

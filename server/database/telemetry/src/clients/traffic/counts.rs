@@ -11,7 +11,7 @@ const SLICE: Duration = Duration::from_secs(2);
 const SLICES: usize = (INTERVAL.as_secs() / SLICE.as_secs()) as usize;
 
 /// Requests, errors, received bytes and sent bytes.
-pub(super) type Amounts = [u64; 4];
+pub type Amounts = [u64; 4];
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Counts([[u32; 4]; SLICES]);

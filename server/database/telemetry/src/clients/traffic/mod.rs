@@ -10,15 +10,17 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use foldhash::HashMap;
 use kvorum_admin_api::TrafficReport;
 use parking_lot::Mutex;
 
-use counts::{Amounts, Counts, INTERVAL, Overlap};
+pub use counts::Amounts;
+use counts::{Counts, INTERVAL, Overlap};
 use top_table::{Row, TopTable};
 
 const RETENTION: Duration = Duration::from_secs(TrafficReport::SPAN_MAX_S);
-/// Number of rows that a closed interval keeps for their bytes, and again for their requests.
-const KEPT_ROWS: usize = 8;
+/// Number of users whose traffic a thread counts separately between two calls of [`Traffic::take_by_user`].
+const USERS_MAX: usize = 256;
 /// Length at which user names, user agents and prefixes are truncated, in bytes.
 const TEXT_BYTES_MAX: usize = 96;
 
@@ -78,6 +80,14 @@ impl Traffic {
             .flat_map(|recorder| recorder.0.lock().reports(span, age, Instant::now()));
         TrafficReport::sum(reports)
     }
+
+    /// Returns the traffic of each user since the last call. A name can repeat, and the empty one stands for all others.
+    #[must_use]
+    pub fn take_by_user(&self) -> Vec<(String, Amounts)> {
+        let recorders = self.0.lock().clone();
+        let take = |recorder: &TrafficRecorder| std::mem::take(&mut recorder.0.lock().users);
+        recorders.iter().flat_map(take).collect()
+    }
 }
 
 /// Counts the traffic of one thread.
@@ -103,6 +113,7 @@ struct ThreadTraffic {
     total: Counts,
     clients: TopTable,
     prefixes: TopTable,
+    users: HashMap<String, Amounts>,
     /// Oldest first. Intervals without traffic are omitted.
     closed: VecDeque<ClosedInterval>,
 }
@@ -123,6 +134,7 @@ impl ThreadTraffic {
             total: Counts::default(),
             clients: TopTable::default(),
             prefixes: TopTable::default(),
+            users: HashMap::default(),
             closed: VecDeque::new(),
         }
     }
@@ -138,6 +150,7 @@ impl ThreadTraffic {
             ..*sample
         };
         self.total.add(sample.amounts(), offset);
+        self.count_user(sample.user, sample.amounts());
         self.clients.add(
             (sample.address, sample.user, sample.user_agent),
             &sample,
@@ -145,6 +158,23 @@ impl ThreadTraffic {
         );
         if let Some(prefix) = sample.key {
             self.prefixes.add(prefix, &sample, offset);
+        }
+    }
+
+    fn count_user(&mut self, user: &str, amounts: Amounts) {
+        let sums = if let Some(sums) = self.users.get_mut(user) {
+            sums
+        } else {
+            let user = if self.users.len() < USERS_MAX {
+                user
+            } else {
+                ""
+            };
+            self.users.entry(user.to_owned()).or_default()
+        };
+
+        for (sum, amount) in sums.iter_mut().zip(amounts) {
+            *sum += amount;
         }
     }
 
@@ -157,8 +187,8 @@ impl ThreadTraffic {
         let closed = ClosedInterval {
             start: self.interval,
             total: std::mem::take(&mut self.total),
-            clients: self.clients.take_top(KEPT_ROWS),
-            prefixes: self.prefixes.take_top(KEPT_ROWS),
+            clients: self.clients.take_top(TrafficReport::LISTED),
+            prefixes: self.prefixes.take_top(TrafficReport::LISTED),
         };
         if !closed.clients.is_empty() {
             self.closed.push_back(closed);
@@ -295,6 +325,34 @@ mod tests {
             near(poller.expect("listed").rates.requests_per_s, 50.0),
             "{poller:?}"
         );
+    }
+
+    #[test]
+    fn equal_prefixes_are_exact_if_all_are_listed_and_always_add_up() {
+        let report = |prefixes: u32| {
+            let start = Instant::now();
+            let mut traffic = ThreadTraffic::new(start);
+            for second in 0..120 {
+                for prefix in 0..prefixes {
+                    let now = start + Duration::from_secs(second);
+                    traffic.record(&range("app", format!("{prefix}/a").as_bytes(), 10), now);
+                }
+            }
+
+            let span = Duration::from_secs(120);
+            TrafficReport::sum(traffic.reports(span, Duration::ZERO, start + span))
+        };
+        let rates = |report: &TrafficReport| {
+            Vec::from_iter(report.prefixes.iter().map(|one| one.rates.requests_per_s))
+        };
+
+        let few = report(20);
+        assert_eq!(rates(&few), [1.0; 20]);
+        assert_eq!(few.rest(&few.prefixes), Default::default());
+
+        let many = report(100);
+        let sum = rates(&many).iter().sum::<f64>() + many.rest(&many.prefixes).requests_per_s;
+        assert!((sum - 100.0).abs() < 1e-6, "{sum}");
     }
 
     #[test]

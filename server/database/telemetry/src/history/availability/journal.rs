@@ -41,12 +41,21 @@ pub(super) struct Status {
     pub(super) cause: Option<OutageCause>,
 }
 
+/// A name that a member has had.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Host {
+    name: String,
+    /// When it was first seen.
+    since: Timestamp,
+    /// When it was no longer listed. It equals `since` if that is unknown, as in a slot that 0.6.0 has written.
+    removed: Option<Timestamp>,
+}
+
 /// The rows are oldest first, and a full list drops its oldest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Journal {
     pub(super) status: Option<Status>,
-    /// Names, and when each was first seen.
-    hosts: Vec<(String, Timestamp)>,
+    hosts: Vec<Host>,
     pauses: Vec<Pause>,
     pub(super) gaps: Vec<Gap>,
     downtimes: Vec<(String, Downtime)>,
@@ -55,7 +64,7 @@ pub(super) struct Journal {
 impl Journal {
     /// Returns the start of the observations.
     pub(super) fn since(&self) -> Option<Timestamp> {
-        self.hosts.iter().map(|(_, since)| *since).min()
+        self.hosts.iter().map(|host| host.since).min()
     }
 
     pub(super) fn pauses(&self) -> &[Pause] {
@@ -73,39 +82,65 @@ impl Journal {
 
     /// Returns each host with its downtime.
     pub(super) fn hosts(&self) -> Vec<HostAvailability> {
-        let host = |(name, since): &(String, Timestamp)| {
+        let host = |Host {
+                        name,
+                        since,
+                        removed,
+                    }: &Host| {
             let own = self.downtimes.iter().filter(|(host, _)| host == name);
             HostAvailability {
                 name: name.clone(),
                 since_unix_ms: since.unsigned_ms(),
                 down: own.map(|(_, downtime)| *downtime).collect(),
+                removed_unix_ms: removed.map(Timestamp::unsigned_ms),
             }
         };
         self.hosts.iter().map(host).collect()
     }
 
-    /// Adds those of the current members' names that are new. Only a name that is no longer in use makes room.
-    pub(super) fn add_hosts(&mut self, names: &[&str], now: Timestamp) {
+    /// Records the names of the current members. Only a name that is no longer in use makes room for a new one.
+    pub(super) fn set_members(&mut self, names: &[&str], now: Timestamp) {
+        for host in &mut self.hosts {
+            let is_listed = names.contains(&host.name.as_str());
+            host.removed = (!is_listed).then(|| host.removed.unwrap_or(now));
+        }
+
         for name in names.iter().copied().filter(|name| is_storable(name)) {
-            if self.hosts.iter().any(|(known, _)| known == name) {
+            if self.hosts.iter().any(|host| host.name == name) {
                 continue;
             }
 
             if self.hosts.len() >= HOSTS_MAX {
-                let mut known = self.hosts.iter();
-                let Some(unused) = known.position(|(known, _)| !names.contains(&known.as_str()))
-                else {
+                let Some(unused) = self.hosts.iter().position(|host| host.removed.is_some()) else {
                     return;
                 };
                 self.hosts.remove(unused);
             }
-            self.hosts.push((name.to_owned(), now));
+            self.hosts.push(Host {
+                name: name.to_owned(),
+                since: now,
+                removed: None,
+            });
         }
     }
 
-    /// Takes over when the hosts were first seen, and their downtime before this member's own observations.
+    /// Takes over the removed hosts, when the hosts were first seen, and their downtime before this member's own observations.
     pub(super) fn adopt_hosts(&mut self, hosts: &[HostAvailability]) {
-        for (name, since) in &mut self.hosts {
+        for host in hosts.iter().filter(|host| is_storable(&host.name)) {
+            let is_known = self.hosts.iter().any(|known| known.name == host.name);
+            if let Some(removed) = host.removed_unix_ms.map(Timestamp::from_unsigned_ms)
+                && !is_known
+                && self.hosts.len() < HOSTS_MAX
+            {
+                self.hosts.push(Host {
+                    name: host.name.clone(),
+                    since: removed,
+                    removed: Some(removed),
+                });
+            }
+        }
+
+        for Host { name, since, .. } in &mut self.hosts {
             let Some(host) = hosts.iter().find(|host| host.name == *name) else {
                 continue;
             };
@@ -234,16 +269,24 @@ fn decode_status(input: &mut &[u8]) -> Status {
     }
 }
 
-fn encode_host((name, since): &(String, Timestamp)) -> SlotData {
+fn encode_host(host: &Host) -> SlotData {
     encode_slot(HOST, |out| {
-        out.put_i64_le(since.unix_ms());
-        put_name(out, name);
+        out.put_i64_le(host.since.unix_ms());
+        put_name(out, &host.name);
+        // 0.6.0 ignores the rest of the slot, and fills it with zeros.
+        out.put_u64_le(host.removed.map_or(NONE, Timestamp::unsigned_ms));
     })
 }
 
-fn decode_host(input: &mut &[u8]) -> Option<(String, Timestamp)> {
+fn decode_host(input: &mut &[u8]) -> Option<Host> {
     let since = Timestamp::from_unix_ms(input.get_i64_le());
-    Some((get_name(input)?, since))
+    let name = get_name(input)?;
+    let removed_ms = input.try_get_u64_le().ok().filter(|ms| *ms != NONE);
+    Some(Host {
+        name,
+        since,
+        removed: removed_ms.map(|ms| Timestamp::from_unsigned_ms(ms).max(since)),
+    })
 }
 
 fn encode_pause(pause: &Pause) -> SlotData {

@@ -1,5 +1,6 @@
 //! The last 14 days as users see them: the outages, and the downtime of each host from the records of all members.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvorum_admin_api::availability::{
@@ -14,8 +15,8 @@ const PERIOD: Duration = Duration::from_hours(14 * 24);
 /// Members notice the same event within this time of each other.
 const TOLERANCE: Duration = Duration::from_secs(4);
 
-/// Returns the outages among the `pauses`, and the downtime of the hosts with these `names`. Returns `None` if no member has
-/// seen the cluster work yet.
+/// Returns the outages among the `pauses`, and the downtime of the members with these `names` and of the removed ones. Returns
+/// `None` if no member has seen the cluster work yet.
 #[must_use]
 pub fn merge_availability(
     testimony: &Testimony,
@@ -39,7 +40,7 @@ pub fn merge_availability(
     let timed = outages.iter().filter(|outage| outage.duration_ms.is_some());
     let since_unix_ms = timed.fold(recorded_ms, |ms, outage| ms.min(outage.start_unix_ms));
 
-    let host = |name: &String| {
+    let host = |name: &String, removed_unix_ms: Option<u64>| {
         let views = records()
             .flat_map(|record| &record.hosts)
             .filter(|host| host.name == *name);
@@ -52,20 +53,47 @@ pub fn merge_availability(
 
         let observed = views.flat_map(|host| host.down.iter().copied());
         let implied = outages.iter().filter_map(|outage| downtime(outage, name));
+        let mut down = union(observed.chain(implied).collect(), first_ms);
+        if let Some(removed_ms) = removed_unix_ms {
+            down.retain(|period| period.start_unix_ms < removed_ms);
+            for period in &mut down {
+                period.end_unix_ms = Some(period.end_unix_ms.unwrap_or(u64::MAX).min(removed_ms));
+            }
+        }
+
         HostAvailability {
             name: name.clone(),
             since_unix_ms: first_ms,
-            down: union(observed.chain(implied).collect(), first_ms),
+            down,
+            removed_unix_ms,
         }
     };
-    let hosts = names.iter().map(host).collect();
+
+    let mut removed = removals(records().flat_map(|record| &record.hosts));
+    removed.retain(|name, removed_ms| !names.contains(name) && *removed_ms > since_unix_ms);
+    let current = names.iter().map(|name| host(name, None));
+    let former = removed.into_iter().map(|(name, ms)| host(name, Some(ms)));
+    let hosts = current.chain(former).collect();
 
     Some(Availability {
         since_unix_ms,
         until_unix_ms,
         outages,
         hosts,
+        rejections: Vec::new(),
     })
+}
+
+/// Returns when each host was removed. A member that was down at that time has noticed it later.
+fn removals<'a>(views: impl Iterator<Item = &'a HostAvailability>) -> BTreeMap<&'a String, u64> {
+    let mut removals = BTreeMap::new();
+    for view in views {
+        if let Some(removed_ms) = view.removed_unix_ms.filter(|ms| *ms > view.since_unix_ms) {
+            let earliest_ms = removals.entry(&view.name).or_insert(removed_ms);
+            *earliest_ms = removed_ms.min(*earliest_ms);
+        }
+    }
+    removals
 }
 
 /// Returns the period of an outage if this host was among its causes.

@@ -332,7 +332,7 @@ impl Tracker {
     /// Records which hosts are down. Only a member with a quorum can tell: one without may itself be cut off.
     fn observe_hosts(&mut self, view: &ClusterView, working_for: Duration, now: Timestamp) {
         let names: Vec<&str> = view.hosts.iter().map(|host| host.name.as_str()).collect();
-        self.journal.add_hosts(&names, now);
+        self.journal.set_members(&names, now);
 
         // A name that is not listed stays down, so that the downtime of a swapped host lasts until its successor runs.
         for host in &view.hosts {

@@ -521,7 +521,7 @@ fn slow_disk_ignores_outliers() {
 
 #[test]
 fn slow_disk_names_a_starved_cpu() {
-    let detail = |cpu_percent, io_percent| {
+    let title = |cpu_percent, io_percent| {
         let point = HistoryPoint {
             sync: Some(LatencyQuantiles {
                 p50_ms: 600.0,
@@ -534,11 +534,11 @@ fn slow_disk_names_a_starved_cpu() {
             ..HistoryPoint::default()
         };
         let check = slow_disk("a", &vec![point; 10], &Tracker::default());
-        check.expect("the check fails").detail
+        check.expect("the check fails").title
     };
 
-    assert!(detail(80.0, 2.0).contains("starved CPU"));
-    assert!(detail(30.0, 90.0).ends_with("CPU pressure was 30 % and I/O pressure 90 %."));
+    assert_eq!(title(80.0, 2.0), "Starved CPU");
+    assert_eq!(title(30.0, 90.0), "Slow disk");
 }
 
 #[test]

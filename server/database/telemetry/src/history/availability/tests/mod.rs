@@ -168,6 +168,26 @@ fn recovery_of_one_member_does_not_turn_a_lost_quorum_into_a_shutdown() {
 }
 
 #[test]
+fn removed_host_keeps_its_downtime() {
+    let mut site = Site::new();
+    site.kill(&[2], 0);
+    site.run(30);
+    site.removed = 1;
+    site.run(5);
+
+    let host = site.availability().hosts[2].clone();
+    assert_eq!((host.name.as_str(), host.down.len()), ("c", 1));
+    assert!(host.removed_unix_ms.is_some());
+    assert_eq!(host.down[0].end_unix_ms, host.removed_unix_ms);
+
+    site.run(60);
+    site.shut_down(&[0, 1]);
+    site.run(10);
+    site.resume(&[0, 1]);
+    assert_eq!(site.availability().hosts[2], host);
+}
+
+#[test]
 fn freeze_of_all_members_is_an_outage_although_the_leader_then_dies() {
     let mut site = Site::new();
     site.set_frozen(&ALL, true);

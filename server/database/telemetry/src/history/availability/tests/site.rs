@@ -254,7 +254,12 @@ impl Site {
         let testimony = self.testimony(index);
         let findings = find_outages(&testimony, &self.recorded);
         let pauses = [self.recorded.clone(), findings.finished, findings.pending];
-        merge_availability(&testimony, pauses.concat(), &NAMES.map(str::to_owned))
+        let names = NAMES.map(str::to_owned);
+        merge_availability(
+            &testimony,
+            pauses.concat(),
+            &names[..ALL.len() - self.removed],
+        )
     }
 
     pub(super) fn availability(&self) -> Availability {
