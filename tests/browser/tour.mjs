@@ -227,7 +227,7 @@ await check("manual search understands everyday phrasings", async () => {
   for (const [query, first] of [
     ["forgot password", "Reset a forgotten password"],
     ["How do I add a node?", "Add a member"],
-    ["lost quorum", "Recover from a lost majority"],
+    ["lost quorum", "A majority is lost"],
     ["rotating the CA", "Rotate the root CA"],
     ["accidentally deleted keys", "Bring back deleted keys"],
   ]) {

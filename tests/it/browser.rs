@@ -192,6 +192,20 @@ fn keys_page_stays_current_and_reports_results() {
         .arg(screenshots()));
 }
 
+/// The script starts, kills and restarts the member itself.
+#[test]
+#[ignore = "slow tier"]
+fn open_tab_recovers_from_outages_and_ended_sessions() {
+    let Some(scripts) = Scripts::install() else {
+        return;
+    };
+
+    run(scripts
+        .node("returning.mjs")
+        .arg(kvorum_bin())
+        .arg(screenshots()));
+}
+
 /// The script starts the demo itself.
 #[test]
 #[ignore = "slow tier"]

@@ -4,15 +4,17 @@ use kvorum_admin_api::health::Severity;
 use kvorum_ui_logic::live::LiveState;
 use kvorum_ui_logic::page_list;
 use leptos::prelude::*;
-use leptos_router::components::Router;
+use leptos_router::components::{FlatRoutes, Route, Router};
 use leptos_router::hooks::use_location;
 use leptos_router::location::{BrowserUrl, LocationProvider};
+use leptos_router::path;
 use wasm_bindgen::JsCast;
 use web_sys::HtmlElement;
 
 use crate::api;
 use crate::auth::{AuthContext, use_auth};
 use crate::live_context::{LiveContext, use_live};
+use crate::loader::Edits;
 use crate::pages::{
     AccountPage, ApplicationsPage, BackupsPage, CertificatesPage, ChangesPage, ClientsPage,
     DiskPage, EventsPage, KeysPage, LatencyPage, LeasesPage, LoginPage, LogsPage, MembersPage,
@@ -42,9 +44,11 @@ fn App() -> impl IntoView {
     let context = LiveContext {
         live,
         clock_ms,
+        connection: Memo::new(move |_| live.read().connection_status(clock_ms.get())),
         summary: Memo::new(move |_| live.with(|live| live.summary(clock_ms.get()))),
     };
     provide_context(context);
+    provide_context(Edits::default());
     provide_context(EscapeTarget(RwSignal::new(None)));
 
     tab_storage::warn_before_closing();
@@ -85,7 +89,7 @@ fn RootView() -> impl IntoView {
         _ => Screen::Login,
     });
 
-    // The router updates the address bar only after it is notified that the page has rendered.
+    // The router updates the address bar only once it is told that the page has rendered, and only `Shell` has routes that tell it.
     let router: BrowserUrl = expect_context();
     Effect::new(move || {
         path.track();
@@ -130,17 +134,6 @@ fn Shell() -> impl IntoView {
     keep_place();
     update_title();
 
-    let path = use_location().pathname;
-    let rights = use_auth().rights();
-    let page = move || {
-        let path = path.get();
-        if page_list::find(&path).is_some_and(|info| !info.admits(rights.get())) {
-            view! { <AccessDenied/> }.into_any()
-        } else {
-            page(&path)
-        }
-    };
-
     view! {
         <a class="skip" href="#main">"Skip to content"</a>
         <div class="shell">
@@ -148,7 +141,7 @@ fn Shell() -> impl IntoView {
             <TopBar help palette/>
             <main id="main" tabindex="-1">
                 <OtherConsoles/>
-                {page}
+                <Pages/>
             </main>
         </div>
         <ShortcutDialog open=help/>
@@ -167,33 +160,48 @@ fn AccessDenied() -> impl IntoView {
     }
 }
 
-/// Returns the page for a path. The router's `Routes` component would add 15 kB to the bundle.
-fn page(path: &str) -> AnyView {
-    match path.trim_end_matches('/') {
-        "" => view! { <OverviewPage/> }.into_any(),
-        "/keys" => view! { <KeysPage/> }.into_any(),
-        "/keys/changes" => view! { <ChangesPage/> }.into_any(),
-        "/watches" => view! { <WatchesPage/> }.into_any(),
-        "/leases" => view! { <LeasesPage/> }.into_any(),
-        "/members" => view! { <MembersPage/> }.into_any(),
-        "/metrics/latency" => view! { <LatencyPage/> }.into_any(),
-        "/storage/disks" => view! { <DiskPage/> }.into_any(),
-        "/users" => view! { <UsersPage/> }.into_any(),
-        "/storage" => view! { <StoragePage/> }.into_any(),
-        "/certificates" => view! { <CertificatesPage/> }.into_any(),
-        "/settings" => view! { <SettingsPage/> }.into_any(),
-        "/events" => view! { <EventsPage/> }.into_any(),
-        "/backups" => view! { <BackupsPage/> }.into_any(),
-        "/clients" => view! { <ClientsPage/> }.into_any(),
-        "/applications" => view! { <ApplicationsPage/> }.into_any(),
-        "/logs" => view! { <LogsPage/> }.into_any(),
-        "/metrics" => view! { <MetricsPage/> }.into_any(),
-        "/notifications" => view! { <NotificationsPage/> }.into_any(),
-        "/recovery" => view! { <RecoveryPage/> }.into_any(),
-        "/upgrade" => view! { <UpgradePage/> }.into_any(),
-        "/account" => view! { <AccountPage/> }.into_any(),
-        _ => view! { <NotFoundPage/> }.into_any(),
+#[component]
+fn Pages() -> impl IntoView {
+    view! {
+        <FlatRoutes fallback=NotFoundPage>
+            <Route path=path!("/") view=|| if_admitted(OverviewPage)/>
+            <Route path=path!("/keys") view=|| if_admitted(KeysPage)/>
+            <Route path=path!("/keys/changes") view=|| if_admitted(ChangesPage)/>
+            <Route path=path!("/watches") view=|| if_admitted(WatchesPage)/>
+            <Route path=path!("/leases") view=|| if_admitted(LeasesPage)/>
+            <Route path=path!("/members") view=|| if_admitted(MembersPage)/>
+            <Route path=path!("/metrics/latency") view=|| if_admitted(LatencyPage)/>
+            <Route path=path!("/storage/disks") view=|| if_admitted(DiskPage)/>
+            <Route path=path!("/users") view=|| if_admitted(UsersPage)/>
+            <Route path=path!("/storage") view=|| if_admitted(StoragePage)/>
+            <Route path=path!("/certificates") view=|| if_admitted(CertificatesPage)/>
+            <Route path=path!("/settings") view=|| if_admitted(SettingsPage)/>
+            <Route path=path!("/events") view=|| if_admitted(EventsPage)/>
+            <Route path=path!("/backups") view=|| if_admitted(BackupsPage)/>
+            <Route path=path!("/clients") view=|| if_admitted(ClientsPage)/>
+            <Route path=path!("/applications") view=|| if_admitted(ApplicationsPage)/>
+            <Route path=path!("/logs") view=|| if_admitted(LogsPage)/>
+            <Route path=path!("/metrics") view=|| if_admitted(MetricsPage)/>
+            <Route path=path!("/notifications") view=|| if_admitted(NotificationsPage)/>
+            <Route path=path!("/recovery") view=|| if_admitted(RecoveryPage)/>
+            <Route path=path!("/upgrade") view=|| if_admitted(UpgradePage)/>
+            <Route path=path!("/account") view=|| if_admitted(AccountPage)/>
+        </FlatRoutes>
     }
+}
+
+/// Renders the page of the current path, if the user has the role for it.
+fn if_admitted<V: IntoView + 'static>(page: fn() -> V) -> AnyView {
+    let path = use_location().pathname.get_untracked();
+    let (info, rights) = (page_list::find(&path), use_auth().rights());
+    let content = move || {
+        if info.is_none_or(|info| info.admits(rights.get())) {
+            page().into_any()
+        } else {
+            AccessDenied().into_any()
+        }
+    };
+    content.into_any()
 }
 
 /// Keeps the window title up to date.

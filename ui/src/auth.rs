@@ -1,5 +1,7 @@
 //! Authentication state, which determines whether the app or the login page is shown.
 
+use std::time::Duration;
+
 use kvorum_admin_api::queries::SessionQuery;
 use kvorum_admin_api::{SessionState, endpoints};
 use kvorum_ui_logic::auth::{AuthStatus, Rights, is_authorized, is_idle, user_of};
@@ -14,8 +16,13 @@ use crate::{settings, tab_storage};
 /// Minimum interval between session keep-alives, which are triggered by user input.
 const KEEP_ALIVE_INTERVAL_MS: u64 = 4 * 60 * 1000;
 
+/// Delay before the state of the session is requested again, while it is unknown.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
 /// Local storage key for the signed-in user's name. Other tabs watch it for changes.
 const USER: &str = "kvorum.user";
+/// Local storage key that says whether the user of the latest session has a password.
+const HAS_PASSWORD: &str = "kvorum.has-password";
 
 /// Authentication state, provided as a context.
 #[derive(Clone, Copy)]
@@ -63,11 +70,15 @@ impl AuthContext {
     /// Refetches the session state.
     pub(crate) fn refresh(self) {
         spawn_local(async move {
-            let status = match api::call(endpoints::GetSession, &SessionQuery::default()).await {
-                Ok(state) => AuthStatus::Known(state),
-                Err(failure) => AuthStatus::Failed(failure),
-            };
-            self.set_status(status);
+            match api::call(endpoints::GetSession, &SessionQuery::default()).await {
+                Ok(state) => self.set_status(AuthStatus::Known(state)),
+                // A failure says nothing about the session, and the page reconnects when the member returns.
+                Err(_) if matches!(*self.status.read_untracked(), AuthStatus::Known(_)) => {}
+                Err(failure) => {
+                    self.set_status(AuthStatus::Failed(failure));
+                    set_timeout(move || self.refresh(), RETRY_DELAY);
+                }
+            }
         });
     }
 
@@ -78,7 +89,11 @@ impl AuthContext {
             self.expired.set(true);
         }
 
-        if let AuthStatus::Known(SessionState::SignedIn { user, .. }) = &status {
+        if let AuthStatus::Known(SessionState::SignedIn {
+            user, has_password, ..
+        }) = &status
+        {
+            settings::save(HAS_PASSWORD, &has_password.to_string());
             tab_storage::set_owner(user);
             settings::save(USER, user);
             self.expired.set(false);
@@ -137,6 +152,11 @@ impl AuthContext {
     /// Returns `true` if this tab has not had a session since it was loaded.
     pub(crate) fn is_fresh(self) -> bool {
         self.fresh.get_value()
+    }
+
+    /// Returns `true` if the user who last signed in with this browser has no password, as a declared user never has.
+    pub(crate) fn last_user_lacks_password() -> bool {
+        settings::load(HAS_PASSWORD).as_deref() == Some("false")
     }
 
     /// Returns `true` if the user is signed in or login is disabled.

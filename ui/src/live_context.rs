@@ -11,6 +11,7 @@ pub(crate) struct LiveContext {
     pub(crate) live: RwSignal<LiveState>,
     /// Current time, updated once a second.
     pub(crate) clock_ms: RwSignal<u64>,
+    pub(crate) connection: Memo<ConnectionStatus>,
     /// Cluster health for the window title, the top bar and the Overview page. `None` before the first event.
     pub(crate) summary: Memo<Option<HealthSummary>>,
 }
@@ -25,11 +26,6 @@ impl LiveContext {
             self.live
                 .with(|live| live.overview.as_ref().map(&pick).unwrap_or_default())
         })
-    }
-
-    pub(crate) fn connection_status(self) -> ConnectionStatus {
-        let now_ms = self.clock_ms.get();
-        self.live.with(|live| live.connection_status(now_ms))
     }
 }
 

@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use leptos::prelude::*;
 
-/// Increments `refresh` periodically while the current component is mounted. Polling pauses while the tab is hidden and
+/// Calls `reload` periodically while the current component is mounted. Polling pauses while the tab is hidden and
 /// resumes immediately when it becomes visible.
-pub(crate) fn poll_while_mounted(refresh: RwSignal<u32>, interval_ms: u32) {
+pub(crate) fn poll_while_mounted(reload: Callback<()>, interval_ms: u32) {
     let tick = move || {
         if !document().hidden() {
-            // No-op if the component has been unmounted.
-            let _ = refresh.try_update(|count| *count = count.wrapping_add(1));
+            reload.try_run(());
         }
     };
     let listener = window_event_listener_untyped("visibilitychange", move |_| tick());

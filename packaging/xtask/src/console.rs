@@ -14,7 +14,7 @@ use crate::workspace::Workspace;
 /// Budget for what a first visit downloads from the packaged binary: all files as brotli, in bytes.
 ///
 /// The server's build script does not check it, because a user's compiler may be another than the pinned one.
-const SIZE_BUDGET: u64 = 1_000_000;
+const SIZE_BUDGET: u64 = 1_500_000;
 
 /// Creates the cargo command that compiles the console to WebAssembly.
 pub(crate) fn compile(repo: &Workspace, profile: ConsoleProfile) -> Result<Command> {

@@ -5,17 +5,14 @@
 //! Views, signals and requests stay in `kvorum-ui`, which is only compiled for wasm32 and has no tests. A function here
 //! takes what it needs from the browser, such as the time zone or a way to send a request, as a parameter.
 //!
-//! The modules have the same paths as their counterparts in `kvorum-ui`. To keep the bundle small, both crates parse with
-//! [`json`] and sort with [`sort`].
+//! The modules have the same paths as their counterparts in `kvorum-ui`.
 
 pub mod api;
-pub mod async_value;
 pub mod auth;
 pub mod changes_url;
 pub mod charts;
 pub mod components;
 pub mod icons;
-pub mod json;
 pub mod key_access;
 pub mod keys_url;
 pub mod last_response;
@@ -27,6 +24,5 @@ pub mod query;
 pub mod settings;
 pub mod shell;
 pub mod shortcuts;
-pub mod sort;
 pub mod text;
 pub mod time_zone;

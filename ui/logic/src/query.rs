@@ -1,5 +1,7 @@
 //! Parsing of URL query parameters.
 
+use std::str::FromStr;
+
 /// URL query string. The router's own map decodes values twice, which would turn the key `%41` into `A`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Query(String);
@@ -12,30 +14,14 @@ impl Query {
 
     /// Returns the first parameter with this name.
     pub fn get(&self, name: &str) -> Option<String> {
-        self.0.split('&').find_map(|pair| {
-            let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            (key == name).then(|| decode(value))
-        })
-    }
-}
-
-/// Decodes `%XX` escapes, and `+` as a space.
-fn decode(text: &str) -> String {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let [first, after @ ..] = rest {
-        let digits = after.get(..2).and_then(|two| std::str::from_utf8(two).ok());
-        let escaped = digits.and_then(|two| u8::from_str_radix(two, 16).ok());
-        let (byte, remaining) = match (first, escaped) {
-            (b'%', Some(byte)) => (byte, &after[2..]),
-            (b'+', _) => (b' ', after),
-            _ => (*first, after),
-        };
-        bytes.push(byte);
-        rest = remaining;
+        let mut pairs = form_urlencoded::parse(self.0.as_bytes());
+        pairs.find_map(|(key, value)| (key == name).then(|| value.into_owned()))
     }
 
-    String::from_utf8_lossy(&bytes).into_owned()
+    /// Returns a parameter, or `None` if it is missing or invalid.
+    pub fn parse<T: FromStr>(&self, name: &str) -> Option<T> {
+        self.get(name)?.parse().ok()
+    }
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use kvorum_admin_api::backups::{
     OpenBackupRequest,
 };
 use kvorum_admin_api::queries::{BackupFileQuery, BackupKeysQuery, BackupViewQuery};
-use kvorum_admin_api::settings::{SettingChanges, UpdateConfigRequest};
+use kvorum_admin_api::settings::SettingChanges;
 use kvorum_admin_api::{Empty, base64, endpoints};
 use kvorum_ui_logic::api::ApiError;
 use leptos::prelude::set_timeout;
@@ -34,13 +34,6 @@ pub(crate) async fn next_poll() {
 /// Tests the target that would be effective after `changes`.
 pub(crate) async fn test(changes: SettingChanges) -> Result<Vec<BackupTestResult>, ApiError> {
     call(endpoints::TestBackupTarget, &BackupTestRequest { changes }).await
-}
-
-/// Changes backup settings.
-pub(crate) async fn configure(changes: SettingChanges) -> Result<(), ApiError> {
-    call(endpoints::UpdateConfig, &UpdateConfigRequest { changes })
-        .await
-        .map(drop)
 }
 
 /// Generates a recovery key, which has no effect yet.

@@ -6,11 +6,7 @@ mod leases;
 mod maintenance;
 mod members;
 mod metrics;
-mod notifications;
-mod settings;
-pub(crate) mod upgrade;
 mod watches;
-mod workflows;
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -18,6 +14,7 @@ use std::time::Duration;
 use gloo_net::http::{Request, Response};
 use js_sys::Uint8Array;
 use kvorum_admin_api::queries::{KeyQuery, KeysQuery, ValueQuery};
+use kvorum_admin_api::settings::{SettingChanges, UpdateConfigRequest};
 use kvorum_admin_api::{
     ByteString, ChangePasswordRequest, DeleteKeyRequest, Empty, Endpoint, ErrorBody, ErrorCode,
     Input, KeyChangeResponse, KeyDetail, KeyHistory, KeyListing, LoginRequest, Overview,
@@ -25,7 +22,7 @@ use kvorum_admin_api::{
     SetupLinkCheckResponse, SetupRequest, base64, endpoints,
 };
 use kvorum_ui_logic::api::ApiError;
-use kvorum_ui_logic::json;
+use kvorum_ui_logic::components::dialogs::confirm::ChangeFuture;
 use kvorum_ui_logic::keys_url::{DELIMITER, KeysUrl};
 use kvorum_ui_logic::live::LiveState;
 use leptos::prelude::*;
@@ -35,23 +32,22 @@ use wasm_bindgen::{JsCast, JsValue};
 use wasm_bindgen_futures::JsFuture;
 use web_sys::{EventSource, File, MessageEvent};
 
-use crate::polling::use_hidden;
+use crate::polling::{self, use_hidden};
 
 pub(crate) use health::{dismiss_advice, set_quota};
 pub(crate) use leases::{grant_lease, leases, revoke_lease};
 pub(crate) use maintenance::{clear_alarm, compact, compactions};
 pub(crate) use members::{change_member, dismiss_lockout, lockout_review};
 pub(crate) use metrics::{metrics_history, prefix_usage};
-pub(crate) use notifications::{remove_channel, test_channel};
-pub(crate) use settings::update_cluster_config;
 pub(crate) use watches::cancel_watch;
 use watches::stream_error;
-pub(crate) use workflows::delete_application;
 
 /// Page size of a key listing.
 pub(crate) const PAGE_SIZE: u32 = 100;
 /// Delay before reconnecting after the browser has closed the event stream.
 const REOPEN_AFTER: Duration = Duration::from_secs(2);
+/// Time without an event after which the stream is replaced. A host that loses power does not close its connections.
+const SILENCE_MAX_MS: u32 = 15_000;
 /// Polling interval while the browser tab is hidden.
 const HIDDEN_POLL_INTERVAL: Duration = Duration::from_secs(60);
 const EVENTS: &str = endpoints::StreamOverview::ROUTE.path;
@@ -235,20 +231,24 @@ pub(crate) async fn call<E: Endpoint<Response: DeserializeOwned>>(
     parse_json(&send(request).await?)
 }
 
+/// Sends a request of which only the success matters.
+pub(crate) fn change<E: Endpoint<Response: DeserializeOwned>>(
+    endpoint: E,
+    request: E::Request,
+) -> ChangeFuture {
+    Box::pin(async move { call(endpoint, &request).await.map(drop) })
+}
+
+/// Changes cluster settings atomically.
+pub(crate) fn configure(changes: SettingChanges) -> ChangeFuture {
+    change(endpoints::UpdateConfig, UpdateConfigRequest { changes })
+}
+
 /// Sends a request that has no parameters.
 pub(crate) async fn get<E: Endpoint<Request = Empty, Response: DeserializeOwned>>(
     endpoint: E,
 ) -> Result<E::Response, ApiError> {
     call(endpoint, &Empty {}).await
-}
-
-/// Sends a request whose parameters are taken from the page's own URL, and so are already a query string.
-pub(crate) async fn get_filtered<E: Endpoint<Response: DeserializeOwned>>(
-    _: E,
-    query: &str,
-) -> Result<E::Response, ApiError> {
-    let path = const { E::ROUTE.path };
-    parse_json(&send(Request::get(&format!("{path}?{query}")).build()).await?)
 }
 
 /// Reads a file that the user has selected.
@@ -277,7 +277,7 @@ fn post(url: &str, body: &JsValue) -> Result<Request, gloo_net::Error> {
 }
 
 fn parse_json<T: DeserializeOwned>(text: &str) -> Result<T, ApiError> {
-    json::parse(text).ok_or_else(|| ApiError {
+    serde_json::from_str(text).map_err(|_| ApiError {
         code: Some(ErrorCode::Internal),
         message:
             "Failed to parse the response. The member may have been upgraded; reload the page."
@@ -300,7 +300,7 @@ async fn read_body(response: Response) -> Result<String, ApiError> {
         return text.map_err(|_| ApiError::unreachable());
     }
 
-    let body: Option<ErrorBody> = text.ok().and_then(|text| json::parse(&text));
+    let body: Option<ErrorBody> = text.ok().and_then(|text| serde_json::from_str(&text).ok());
     let code = body.as_ref().map(|body| body.code);
     if code == Some(ErrorCode::SignInRequired) {
         report_doubt(SessionDoubt::Rejected);
@@ -338,6 +338,13 @@ pub(crate) fn subscribe(live: RwSignal<LiveState>) {
             open(live)
         }
     });
+
+    let reopen_if_silent = move |()| {
+        if live.read_untracked().age_ms(now_ms()) >= SILENCE_MAX_MS.into() {
+            open(live);
+        }
+    };
+    polling::poll_while_mounted(Callback::new(reopen_if_silent), SILENCE_MAX_MS);
 
     let refresh = move || {
         if hidden.get_untracked() {
@@ -392,9 +399,11 @@ fn open(live: RwSignal<LiveState>) {
 
     let on_message = Closure::<dyn FnMut(MessageEvent)>::new(move |message: MessageEvent| {
         let text = message.data().as_string().unwrap_or_default();
-        match json::parse::<OverviewEvent>(&text) {
-            Some(event) => live.maybe_update(|live| live.apply(event, now_ms())),
-            None => leptos::logging::error!("failed to parse an event of the member"),
+        match serde_json::from_str::<OverviewEvent>(&text) {
+            Ok(event) => live.maybe_update(|live| live.apply(event, now_ms())),
+            Err(error) => {
+                leptos::logging::error!("failed to parse an event of the member: {error}")
+            }
         }
     });
 

@@ -14,9 +14,8 @@ use leptos_router::NavigateOptions;
 use leptos_router::hooks::{use_location, use_navigate};
 
 use crate::api;
-use crate::last_response::{PolledValue, response, use_polled_value};
 use crate::live_context::use_live;
-use crate::polling::poll_while_mounted;
+use crate::loader::{LoadStatus, use_get, use_loader};
 use crate::query::use_query;
 
 /// Query parameter that holds the selected member's name.
@@ -29,9 +28,7 @@ pub(crate) struct HistoryContext {
     pub(crate) span: Memo<ChartSpan>,
     /// Name of the selected member; `None` for all.
     pub(crate) member: Memo<Option<String>>,
-    pub(crate) state: PolledValue<SpanHistory>,
-    /// Incremented to repeat the request.
-    pub(crate) refresh: RwSignal<u32>,
+    pub(crate) status: LoadStatus,
     /// Latest response.
     pub(crate) latest: Memo<Option<Arc<SpanHistory>>>,
     /// Displayed time range.
@@ -57,27 +54,29 @@ impl HistoryContext {
         let query = use_query();
         let search = use_location().search;
         let span = Memo::new(move |_| search.with(|search| ChartSpan::parse(search)));
-        let refresh = RwSignal::new(0);
+
         let cached = StoredValue::new(None::<SpanHistory>);
-        let state = use_polled_value(span, refresh, move |span| async move {
-            let previous = cached
-                .try_get_value()
-                .flatten()
-                .filter(|previous| previous.span == span);
-            let history = fetch_history(span, series, previous).await?;
-            // No-op if the component has been unmounted.
-            let _ = cached.try_set_value(Some(history.clone()));
-            Ok(history)
-        });
-        let latest = response(state);
-        let refresh_ms = Memo::new(move |_| {
-            match latest.with(|latest| latest.as_ref().map_or(0, |latest| latest.fetched_s)) {
+        let loader = use_loader(
+            move || span.get(),
+            move |span| async move {
+                let previous = cached
+                    .try_get_value()
+                    .flatten()
+                    .filter(|previous| previous.span == span);
+                let history = fetch_history(span, series, previous).await?;
+                // No-op if the component has been unmounted.
+                let _ = cached.try_set_value(Some(history.clone()));
+                Ok(history)
+            },
+        );
+        let latest = loader.last;
+        loader.poll_with(move || {
+            Some(match latest.get().map_or(0, |latest| latest.fetched_s) {
                 ..=600 => 4000,
                 601..=3600 => 10_000,
                 _ => 60_000,
-            }
+            })
         });
-        Effect::new(move || poll_while_mounted(refresh, refresh_ms.get()));
 
         // An election or an outage is drawn immediately, not at the next poll.
         let cluster = use_live().select(|overview| {
@@ -89,26 +88,23 @@ impl HistoryContext {
         });
         Effect::new(move |before: Option<(u64, usize)>| {
             if before.is_some_and(|(term, _)| term > 0) {
-                refresh.update(|count| *count += 1);
+                loader.status.reload.run(());
             }
             cluster.get()
         });
 
-        let availability = use_polled_value(Memo::new(|_| ()), refresh, |()| {
-            api::get(endpoints::GetAvailability)
-        });
+        let availability = use_get(endpoints::GetAvailability).reload_with(loader.status);
 
         let member = Memo::new(move |_| query.with(|query| query.get(MEMBER)));
         let history = Self {
             span,
             member,
-            state,
-            refresh,
+            status: loader.status,
             latest,
             time: Memo::new(move |_| {
                 latest.with(|latest| latest.as_deref().map(SpanHistory::time).unwrap_or_default())
             }),
-            availability: response(availability),
+            availability: availability.last,
             zoom: zoom_callback(),
         };
         provide_context(history);

@@ -72,7 +72,7 @@ pub(crate) fn Field(
 #[component]
 pub(crate) fn SubmitButton(
     #[prop(into)] label: Signal<&'static str>,
-    #[prop(into)] busy: Signal<bool>,
+    #[prop(optional, into)] busy: Signal<bool>,
 ) -> impl IntoView {
     view! {
         <button class="primary" type="submit" disabled=busy aria-busy=move || busy.get().to_string()>

@@ -22,8 +22,8 @@ pub(crate) fn Skeleton(lines: usize) -> impl IntoView {
 #[component]
 pub(crate) fn ErrorView(
     failure: ApiError,
-    refresh: RwSignal<u32>,
-    #[prop(into)] latest: String,
+    reload: Callback<()>,
+    #[prop(optional, into)] latest: String,
 ) -> impl IntoView {
     let title = title(failure.code);
     let is_revision_error = matches!(
@@ -36,8 +36,7 @@ pub(crate) fn ErrorView(
     } else if is_revision_error {
         view! { <a href=latest class="button">"Go to latest revision"</a> }.into_any()
     } else {
-        let retry = move |_| refresh.update(|count| *count += 1);
-        view! { <button on:click=retry>"Retry"</button> }.into_any()
+        view! { <button on:click=move |_| reload.run(())>"Retry"</button> }.into_any()
     };
 
     let request = failure.request_id.map(|id| {

@@ -1,23 +1,21 @@
-//! Loading, error and stale states for polled data, and notices about unreachable members.
+//! Loading, error and stale states of a `Loader`, and notices about unreachable members.
+
+use std::sync::Arc;
 
 use kvorum_ui_logic::api::ApiError;
 use leptos::prelude::*;
 
 use crate::components::{ErrorView, Skeleton, Timestamp};
-use crate::last_response::RequestStatus;
+use crate::loader::{LoadStatus, Loader};
 
 /// Renders `children` once a polled request has succeeded, and keeps them mounted across refreshes. Until then it shows
 /// a skeleton with `lines` rows, or the error.
 #[component]
-pub(crate) fn PolledView(
-    status: Memo<RequestStatus>,
-    refresh: RwSignal<u32>,
-    lines: usize,
-    children: ChildrenFn,
-) -> impl IntoView {
-    let has_data = Memo::new(move |_| status.with(|status| status.requested_ms.is_some()));
+pub(crate) fn PolledView(status: LoadStatus, lines: usize, children: ChildrenFn) -> impl IntoView {
+    let reload = status.reload;
+    let has_data = Memo::new(move |_| status.requested_ms.get().is_some());
     let failure = Memo::new(move |previous: Option<&Option<ApiError>>| {
-        let failure = status.with(|status| status.failure.clone());
+        let failure = status.failure.get();
         // Keep an identical error, so that screen readers do not announce it again.
         match (previous.cloned().flatten(), failure) {
             (Some(previous), Some(now)) if previous.message == now.message => Some(previous),
@@ -29,21 +27,19 @@ pub(crate) fn PolledView(
         let has_data = has_data.get();
         failure.filter(|_| has_data).map(|failure| {
             // Untracked, because it does not change while requests fail.
-            let requested_ms = status.with_untracked(|status| status.requested_ms);
-            let unix_ms = requested_ms.unwrap_or_default();
-            let retry = move |_| refresh.update(|count| *count = count.wrapping_add(1));
+            let unix_ms = status.requested_ms.get_untracked().unwrap_or_default();
 
             view! {
                 <p class="inline-notice" role="status">
                     <span>"Last updated "<Timestamp unix_ms/>": "{failure.message}</span>
-                    <button on:click=retry>"Retry"</button>
+                    <button on:click=move |_| reload.run(())>"Retry"</button>
                 </p>
             }
         })
     };
 
     let placeholder = move || match failure.get() {
-        Some(failure) => view! { <ErrorView failure refresh latest=""/> }.into_any(),
+        Some(failure) => view! { <ErrorView failure reload/> }.into_any(),
         None => view! { <Skeleton lines/> }.into_any(),
     };
     let body = move || {
@@ -54,6 +50,34 @@ pub(crate) fn PolledView(
         }
     };
     view! { {outdated} {body} }.into_any()
+}
+
+/// Renders the latest response with `children`, again whenever it differs. Shows a skeleton with `lines` rows before the first
+/// one, and the error instead of a failed one.
+#[component]
+pub(crate) fn Loaded<T, V>(
+    loader: Loader<T>,
+    lines: usize,
+    /// URL of the latest revision, for an error about another one.
+    #[prop(optional, into)]
+    latest: Signal<String>,
+    children: impl Fn(Arc<T>) -> V + Send + 'static,
+) -> impl IntoView
+where
+    T: PartialEq + Send + Sync + 'static,
+    V: IntoView + 'static,
+{
+    let LoadStatus {
+        failure, reload, ..
+    } = loader.status;
+    let shown = Memo::new(move |_| (loader.get(), failure.get()));
+    move || match shown.get() {
+        (Some(value), _) => children(value).into_any(),
+        (None, Some(failure)) => {
+            view! { <ErrorView failure reload latest=latest.get()/> }.into_any()
+        }
+        (None, None) => view! { <Skeleton lines/> }.into_any(),
+    }
 }
 
 /// Shows a notice for each member that did not respond.

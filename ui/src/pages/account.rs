@@ -56,7 +56,7 @@ pub(crate) fn AccountPage() -> impl IntoView {
                 {move || has_password.get().then(|| view! { <PrimaryLink label="Change password" href="/account?password=1"/> })}
             </PageHeader>
             {body}
-            <ConfirmDialog confirm refresh=RwSignal::new(0)/>
+            <ConfirmDialog confirm/>
         </div>
     }
     .into_any()

@@ -1,6 +1,8 @@
 //! Clients page: the clients and key prefixes with the most requests and bytes.
 
+use kvorum_admin_api::queries::TrafficQuery;
 use kvorum_admin_api::{TrafficEntry, TrafficRates, TrafficReport, endpoints, format};
+use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::charts::chart_span::ChartSpan;
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use kvorum_ui_logic::keys_url::KeysUrl;
@@ -12,9 +14,9 @@ use leptos_router::hooks::use_location;
 use crate::api;
 use crate::auth::use_auth;
 use crate::components::{
-    ConfirmContext, DataTables, EmptyView, PageHeader, QueryTabs, RangeNotice, TablesFuture,
-    fixed_options,
+    ConfirmContext, DataTables, EmptyView, PageHeader, QueryTabs, RangeNotice, fixed_options,
 };
+use crate::loader::use_loader;
 use crate::query::use_query;
 
 const REFRESH_MS: u32 = 3000;
@@ -49,31 +51,26 @@ pub(crate) fn ClientsPage() -> impl IntoView {
 pub(super) fn Traffic(confirm: ConfirmContext) -> impl IntoView {
     let query = use_query();
     let search = use_location().search;
-    let params = Memo::new(move |_| {
+    let params = move || {
         let span = ChartSpan::parse(&search.get());
-        let recent_s = query.with(|query| query.get("span_s")?.parse::<u64>().ok());
-        match span.end_unix_s {
-            Some(to) => format!(
-                "span_s={}&to={to}",
-                span.seconds.min(TrafficReport::SPAN_MAX_S)
-            ),
-            None => format!("span_s={}", recent_s.unwrap_or(60)),
-        }
-    });
+        let (_, to) = span.bounds();
+        let span_s = match to {
+            Some(_) => span.seconds.min(TrafficReport::SPAN_MAX_S),
+            None => query.read().parse("span_s").unwrap_or(60),
+        };
+        TrafficQuery { span_s, to }
+    };
 
     if use_auth().can_read_all() {
-        view! { <DataTables params fetch refresh_ms=REFRESH_MS refresh=RwSignal::new(0) confirm filterable=true/> }.into_any()
+        let tables = use_loader(params, fetch).poll(REFRESH_MS);
+        view! { <DataTables tables is_of_range=true confirm filterable=true/> }.into_any()
     } else {
         view! { <EmptyView title="Permission denied" text="Traffic reveals key names, so it requires read access to all keys."/> }.into_any()
     }
 }
 
-fn fetch(query: String) -> TablesFuture {
-    Box::pin(async move {
-        Ok(tables(
-            &api::get_filtered(endpoints::GetTraffic, &query).await?,
-        ))
-    })
+async fn fetch(query: TrafficQuery) -> Result<Vec<DataTable>, ApiError> {
+    Ok(tables(&api::call(endpoints::GetTraffic, &query).await?))
 }
 
 fn tables(report: &TrafficReport) -> Vec<DataTable> {

@@ -7,14 +7,14 @@ use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::pages::setup::parse_code;
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use leptos_router::hooks::use_navigate;
 
 use crate::api;
-use crate::auth::use_auth;
+use crate::auth::{AuthContext, use_auth};
 use crate::components::{CommandLine, Field, FormError, Skeleton, SubmitButton};
 use crate::pages::setup;
 use crate::shell::SignedOutLayout;
+use crate::submit::use_submit;
 
 /// Command that creates a setup link when run on a member's host.
 const LOGIN_LINK: &str = "kvorum admin login-link";
@@ -75,29 +75,27 @@ fn SignIn(certificate: Option<String>) -> impl IntoView {
     let auth = use_auth();
     let user = RwSignal::new(String::new());
     let password = RwSignal::new(String::new());
-    let busy = RwSignal::new(false);
-    let failure = RwSignal::new(None);
+    let request = use_submit();
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
-        if busy.get_untracked() {
-            return;
-        }
-
-        busy.set(true);
-        failure.set(None);
-        let name = user.get_untracked();
-        let secret = password.get_untracked();
-        spawn_local(async move {
+        let (name, secret) = (user.get_untracked(), password.get_untracked());
+        request.send(async move {
             let result = api::sign_in(name.trim(), &secret).await;
-            busy.set(false);
-            match result {
-                Ok(state) => auth.set_status(AuthStatus::Known(state)),
-                Err(error) => {
-                    password.set(String::new());
-                    failure.set(Some(error));
-                }
-            }
+            password.try_set(String::new());
+            auth.set_status(AuthStatus::Known(result?));
+            Ok(())
         });
+    };
+
+    // A declared user has no password, and gets in only with a link.
+    let wants_link =
+        RwSignal::new(certificate.is_none() && AuthContext::last_user_lacks_password());
+    let by_link = move || {
+        view! {
+            <p class="auth-lead">"To get a new sign-in link, run this command with your key:"</p>
+            <CommandLine text=LOGIN_LINK/>
+            <p class="auth-alternative"><button on:click=move |_| wants_link.set(false)>"Sign in with a password"</button></p>
+        }
     };
 
     let notice = move || {
@@ -108,19 +106,21 @@ fn SignIn(certificate: Option<String>) -> impl IntoView {
     let is_idle = auth.is_idle();
     view! {
         {notice}
-        <form class="form" on:submit=submit>
-            <Field id="user" label="User" value=user autocomplete="username" focus=true/>
-            <Field id="password" label="Password" kind="password" value=password autocomplete="current-password"/>
-            <FormError failure/>
-            <SubmitButton label="Sign in" busy/>
-        </form>
+        <Show when=move || !wants_link.get() fallback=by_link>
+            <form class="form" on:submit=submit>
+                <Field id="user" label="User" value=user autocomplete="username" focus=true/>
+                <Field id="password" label="Password" kind="password" value=password autocomplete="current-password"/>
+                <FormError failure=request.failure/>
+                <SubmitButton label="Sign in" busy=request.is_busy/>
+            </form>
+        </Show>
         <CertificateSignIn certificate/>
         <Show when=move || is_idle.get()>
             <p class="auth-alternative">
                 <a class="button" href="/" on:click=move |_| auth.wants_sign_in.set(false)>"Back to Overview"</a>
             </p>
         </Show>
-        <details class="auth-help">
+        <details class="auth-help" hidden=wants_link>
             <summary>"Forgot password?"</summary>
             <p>"Run this command on a member's host to get a password reset link, or with your own key if kvorum.toml lists it:"</p>
             <CommandLine text=LOGIN_LINK/>
@@ -132,13 +132,11 @@ fn SignIn(certificate: Option<String>) -> impl IntoView {
 #[component]
 fn CertificateSignIn(certificate: Option<String>) -> impl IntoView {
     let auth = use_auth();
-    let failure = RwSignal::new(None);
+    let request = use_submit();
     let sign_in = move || {
-        spawn_local(async move {
-            match api::sign_in_by_certificate().await {
-                Ok(state) => auth.set_status(AuthStatus::Known(state)),
-                Err(error) => failure.set(Some(error)),
-            }
+        request.send(async move {
+            auth.set_status(AuthStatus::Known(api::sign_in_by_certificate().await?));
+            Ok(())
         });
     };
 
@@ -151,7 +149,7 @@ fn CertificateSignIn(certificate: Option<String>) -> impl IntoView {
         view! {
             <div class="auth-alternative">
                 <button on:click=move |_| sign_in()>"Sign in as " <b>{name}</b> " with certificate"</button>
-                <FormError failure/>
+                <FormError failure=request.failure/>
             </div>
         }
     })
@@ -176,7 +174,7 @@ fn FirstRun(certificate: Option<String>) -> impl IntoView {
         <CommandLine text=LOGIN_LINK/>
         <form class="form" on:submit=submit>
             <Field id="link" label="Setup link or code" value=link autocomplete="off" focus=true/>
-            <SubmitButton label="Continue" busy=RwSignal::new(false)/>
+            <SubmitButton label="Continue"/>
         </form>
         <CertificateSignIn certificate/>
     }

@@ -2,27 +2,23 @@
 
 use kvorum_admin_api::Endpoint as _;
 use kvorum_admin_api::health::member_label;
-use kvorum_admin_api::{base64, endpoints};
-use kvorum_ui_logic::keys_url::escape;
+use kvorum_admin_api::queries::LogQuery;
+use kvorum_admin_api::{LogLevel, base64, endpoints};
 use kvorum_ui_logic::pages::logs::lines::{LogEntry, LogLines};
 use leptos::ev::MouseEvent;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use web_sys::Element;
 
 use crate::components::{
     FilterBox, MissingMembers, PageHeader, PolledView, QueryTabs, RangeNotice, fixed_options,
 };
-use crate::last_response::RequestStatus;
 use crate::live_context::use_live;
-use crate::polling::poll_while_mounted;
+use crate::loader::{LoadStatus, use_loader};
 use crate::query::use_query;
 use crate::{api, time_zone};
 
 /// Polling interval for new lines.
 const REFRESH_MS: u32 = 1500;
-/// Filter parameters, named the same in the page URL and in the API request.
-const FILTER: [&str; 6] = ["level", "component", "member", "text", "from", "to"];
 const LEVELS: [(&str, &str); 4] = [
     ("", "All levels"),
     ("info", "Info and above"),
@@ -40,61 +36,43 @@ const COMPONENTS: [(&str, &str); 5] = [
 #[derive(Clone, Copy)]
 struct LogState {
     lines: RwSignal<LogLines>,
-    status: RwSignal<RequestStatus>,
+    status: LoadStatus,
     /// Polling stops while paused. The members buffer new lines in the meantime.
     is_paused: RwSignal<bool>,
-    /// Incremented to read new lines.
-    refresh: RwSignal<u32>,
 }
 
 impl LogState {
     /// Polls for lines that match `filter` while the current component is mounted.
-    fn follow(filter: Memo<String>) -> Self {
-        let state = Self {
-            lines: RwSignal::default(),
-            status: RwSignal::default(),
-            is_paused: RwSignal::new(false),
-            refresh: RwSignal::new(0),
+    fn follow(filter: Memo<LogQuery>) -> Self {
+        let (lines, is_paused) = (RwSignal::<LogLines>::default(), RwSignal::new(false));
+        let next = move || {
+            Some(
+                lines
+                    .try_read_untracked()?
+                    .request(&filter.try_get_untracked()?),
+            )
         };
-        poll_while_mounted(state.refresh, REFRESH_MS);
-        Effect::new(move |previous: Option<String>| {
-            state.refresh.track();
-            let filter = filter.get();
-            let filter_changed = previous.as_ref() != Some(&filter);
-            if filter_changed {
-                state.lines.set(LogLines::new(filter.clone()));
-                state.status.set(RequestStatus::default());
-            }
+        let loader = use_loader(
+            move || filter.get(),
+            move |filter| async move {
+                let Some(query) = next() else { return Ok(()) };
+                let reports = api::call(endpoints::ListLogLines, &query).await?;
 
-            if filter_changed || !state.is_paused.get_untracked() {
-                spawn_local(state.read());
-            }
-            filter
-        });
-        state
-    }
+                // The filter may have changed in the meantime.
+                if next() == Some(query) {
+                    lines.maybe_update(|lines| lines.apply(&filter, reports));
+                }
+                Ok(())
+            },
+        );
 
-    async fn read(self) {
-        let next = || self.lines.try_with_untracked(LogLines::request);
-        let Some(request) = next() else { return };
-        let requested_ms = api::now_ms();
-        let result = api::get_filtered(endpoints::ListLogLines, &request).await;
-
-        // Discard the response if a later request finished first or the component has been unmounted.
-        if next() != Some(request) {
-            return;
-        }
-
-        match result {
-            Ok(reports) => {
-                self.lines
-                    .try_maybe_update(|lines| (lines.apply(reports), ()));
-                self.status.set(RequestStatus {
-                    requested_ms: Some(requested_ms),
-                    failure: None,
-                });
-            }
-            Err(failure) => self.status.update(|status| status.failure = Some(failure)),
+        let status = loader
+            .poll_with(move || (!is_paused.get()).then_some(REFRESH_MS))
+            .status;
+        Self {
+            lines,
+            status,
+            is_paused,
         }
     }
 
@@ -112,14 +90,18 @@ impl LogState {
 pub(crate) fn LogsPage() -> impl IntoView {
     let query = use_query();
     let parameters = Memo::new(move |_| {
-        query.with(|query| {
-            let given = |name: &&str| {
-                let value = query.get(name).filter(|value| !value.is_empty())?;
-                Some(format!("{name}={}", escape(&value)))
-            };
-            let given: Vec<String> = FILTER.iter().filter_map(given).collect();
-            given.join("&")
-        })
+        let query = query.read();
+        let is_selected = |level: &LogLevel| query.get("level").as_deref() == Some(level.name());
+        let levels = [LogLevel::Info, LogLevel::Warn, LogLevel::Error];
+        LogQuery {
+            level: levels.into_iter().find(is_selected).unwrap_or_default(),
+            component: query.get("component").unwrap_or_default(),
+            text: query.get("text").unwrap_or_default(),
+            member: query.parse("member"),
+            from: query.parse("from"),
+            to: query.parse("to"),
+            ..LogQuery::default()
+        }
     });
     let state = LogState::follow(parameters);
     let filter = RwSignal::new(String::new());
@@ -154,18 +136,17 @@ pub(crate) fn LogsPage() -> impl IntoView {
 
 /// The log lines of a time range.
 #[component]
-pub(super) fn LogExcerpt(range: Memo<String>) -> impl IntoView {
+pub(super) fn LogExcerpt(range: Memo<LogQuery>) -> impl IntoView {
     view! { <h2 class="log-title">"Logs"</h2>{polled_lines(LogState::follow(range))} }
 }
 
 fn polled_lines(state: LogState) -> AnyView {
-    let lines = state.lines;
-    let status = Memo::new(move |_| state.status.get());
+    let LogState { lines, status, .. } = state;
     let missing = Memo::new(move |_| lines.with(|lines| lines.missing.clone()));
     view! {
-        <PolledView status refresh=state.refresh lines=9>
+        <PolledView status lines=9>
             <MissingMembers missing/>
-            <Lines lines/>
+            <Lines lines is_outdated=status.is_outdated/>
         </PolledView>
     }
     .into_any()
@@ -186,7 +167,7 @@ fn members() -> Signal<Vec<(String, String)>> {
 
 /// Log lines. `console.css` keeps the list scrolled to the end unless the user has scrolled up.
 #[component]
-fn Lines(lines: RwSignal<LogLines>) -> impl IntoView {
+fn Lines(lines: RwSignal<LogLines>, is_outdated: Memo<bool>) -> impl IntoView {
     let is_empty = Memo::new(move |_| lines.with(|lines| lines.lines.is_empty()));
     let shown = move || lines.with(|lines| lines.lines.clone());
     let list = move || {
@@ -199,7 +180,7 @@ fn Lines(lines: RwSignal<LogLines>) -> impl IntoView {
             .into_any()
         } else {
             view! {
-                <div class="card log" tabindex="0" role="region" aria-label="Log">
+                <div class="card log" class:stale=is_outdated tabindex="0" role="region" aria-label="Log">
                     <ol><For each=shown key=|line| line.id let:line>{log_line(line)}</For></ol>
                 </div>
             }

@@ -6,12 +6,11 @@ use kvorum_admin_api::recovery::{
     RecoveryAction, RecoveryMember, RecoveryOption, RecoveryPlan, RecoveryStep,
 };
 use kvorum_admin_api::{base64, endpoints};
+use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use leptos::prelude::*;
 
-use crate::api;
-use crate::components::{CodeBlock, PageHeader, PolledView, Timestamp, with_code};
-use crate::last_response::{self, use_polled_value};
-use crate::polling::poll_while_mounted;
+use crate::components::{CodeBlock, ConfirmContext, PageHeader, PolledView, table_card, with_code};
+use crate::loader::{Loader, use_get};
 
 const REFRESH_MS: u32 = 3000;
 
@@ -19,13 +18,10 @@ type SharedPlan = Option<Arc<RecoveryPlan>>;
 
 #[component]
 pub(crate) fn RecoveryPage() -> impl IntoView {
-    let refresh = RwSignal::new(0);
-    poll_while_mounted(refresh, REFRESH_MS);
-    let state = use_polled_value(Memo::new(|_| String::new()), refresh, |_| {
-        api::get(endpoints::GetRecoveryPlan)
-    });
-    let status = last_response::status(state);
-    let response = last_response::response(state);
+    let Loader {
+        last: response,
+        status,
+    } = use_get(endpoints::GetRecoveryPlan).poll(REFRESH_MS);
 
     // Compared by value, so that a refresh keeps the selection and the scroll positions.
     let plan: Memo<SharedPlan> = Memo::new(move |_| response.get());
@@ -40,6 +36,8 @@ pub(crate) fn RecoveryPage() -> impl IntoView {
         Some(view! { <a class="button" href=href download="recovery-plan.txt">"Download plan"</a> })
     };
     let summary = move || plan.get().map(|plan| summary(&plan));
+    let members = Signal::derive(move || plan.get().map(|plan| members_table(&plan)));
+    let confirm = ConfirmContext::provide();
     let is_resolved = Memo::new(move |_| plan.get().is_some_and(|plan| plan.options.is_empty()));
     let options = move || {
         let plan = followed.get()?;
@@ -53,7 +51,7 @@ pub(crate) fn RecoveryPage() -> impl IntoView {
     view! {
         <div class="page recovery">
             <PageHeader help="What to do when the cluster has lost its quorum.">{download}</PageHeader>
-            <PolledView status refresh lines=6>{summary}{options}</PolledView>
+            <PolledView status lines=6>{summary}{table_card(members, false, confirm)}{options}</PolledView>
         </div>
     }
     .into_any()
@@ -76,53 +74,53 @@ fn summary(plan: &RecoveryPlan) -> AnyView {
     } else {
         "critical"
     };
-    let columns = RecoveryMember::COLUMNS.map(|name| view! { <th scope="col">{name}</th> });
 
     view! {
         <section class="card recovery-status" data-level=level>
             <h2>{plan.title.clone()}</h2>
             <p>{with_code(&plan.advice)}</p>
         </section>
-        <section class="card table-card">
-            <header><h2>"Members and backup"</h2></header>
-            <div class="scroll" tabindex="0" role="region" aria-label="Member logs">
-                <table class="table stacked">
-                    <thead><tr>{columns.into_iter().collect_view()}</tr></thead>
-                    <tbody>{plan.members.iter().map(member_row).collect_view()}</tbody>
-                </table>
-            </div>
-            <p class="recovery-backup"><b>"Backup: "</b>{plan.backup.clone()}</p>
-        </section>
     }
     .into_any()
 }
 
-fn member_row(member: &RecoveryMember) -> AnyView {
-    let [name, role, state, log @ .., last_contact] = member.cells();
-    let [_, _, _, log_columns @ .., last_column] = RecoveryMember::COLUMNS;
-    let level = if member.log.is_some() && member.last_contact_unix_ms.is_none() {
-        "good"
-    } else {
-        "critical"
-    };
-    let log_cell = |(text, column): (String, &'static str)| {
-        view! { <td data-column=column class:recovery-unknown=member.log.is_none()>{text}</td> }
-    };
-    let last_contact = match member.last_contact_unix_ms {
-        Some(unix_ms) => view! { <Timestamp unix_ms/> }.into_any(),
-        None => last_contact.into_any(),
+fn members_table(plan: &RecoveryPlan) -> DataTable {
+    let row = |member: &RecoveryMember| {
+        let [name, role, state, log @ .., last_contact] = member.cells();
+        let is_online = member.log.is_some() && member.last_contact_unix_ms.is_none();
+        let state = Cell::Badge(
+            if is_online { "good" } else { "critical" },
+            state,
+            String::new(),
+        );
+        let last_contact = member
+            .last_contact_unix_ms
+            .map_or(Cell::text(last_contact), Cell::Time);
+
+        let mut cells = vec![Cell::text(&name), Cell::text(role), state];
+        // An empty cell takes no line on a phone.
+        let known = |text| {
+            Cell::text(if member.log.is_some() {
+                text
+            } else {
+                String::new()
+            })
+        };
+        cells.extend(log.map(known).into_iter().chain([last_contact]));
+        TableRow {
+            id: name,
+            cells,
+            actions: Vec::new(),
+        }
     };
 
-    view! {
-        <tr>
-            <th scope="row">{name}</th>
-            <td>{role}</td>
-            <td><b class="badge" data-level=level>{state}</b></td>
-            {log.into_iter().zip(log_columns).map(log_cell).collect_view()}
-            <td data-column=last_column>{last_contact}</td>
-        </tr>
+    DataTable {
+        title: "Members and backup".to_owned(),
+        notes: vec![format!("Backup: {}", plan.backup)],
+        columns: &RecoveryMember::COLUMNS,
+        rows: plan.members.iter().map(row).collect(),
+        ..DataTable::default()
     }
-    .into_any()
 }
 
 /// Shows all options side by side, and the steps of the chosen one, which is the recommended one at first.

@@ -1,6 +1,7 @@
 //! Setup page, opened by a one-time link. Sets the password of root or another user, or signs in a declared user.
 
 use std::cell::RefCell;
+use std::sync::Arc;
 
 use kvorum_admin_api::SetupLinkCheckResponse;
 use kvorum_admin_api::settings::SettingChanges;
@@ -9,15 +10,16 @@ use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::auth::AuthStatus;
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::pages::setup::{cluster_name_error, parse_code};
-use leptos::ev::SubmitEvent;
+use leptos::ev::{self, SubmitEvent};
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use leptos_router::hooks::use_navigate;
 
 use crate::api;
 use crate::auth::use_auth;
 use crate::components::{CommandLine, Field, FormError, Skeleton, SubmitButton};
+use crate::loader::{LoadStatus, use_loader};
 use crate::shell::SignedOutLayout;
+use crate::submit::use_submit;
 
 thread_local! {
     /// Code from the setup link. It is kept out of the URL so that it does not end up in the browser history or in
@@ -60,37 +62,36 @@ fn take_code() -> String {
         .unwrap_or_default()
 }
 
-#[derive(Clone, Debug, PartialEq)]
-enum SetupLinkState {
-    Checking,
-    Valid(SetupLinkCheckResponse),
-    /// The link is invalid, or could not be checked.
-    Failed(ApiError),
-}
-
 #[component]
 pub(crate) fn SetupPage() -> impl IntoView {
-    let code = StoredValue::new(take_code());
-    let link = RwSignal::new(SetupLinkState::Checking);
-    spawn_local(async move {
-        let result = api::check_setup_link(&code.get_value()).await;
-        let state = result.map_or_else(SetupLinkState::Failed, SetupLinkState::Valid);
-        let _ = link.try_set(state);
-    });
+    let code = RwSignal::new(take_code());
+    // The browser does not load the page again for a new link, which differs only in its fragment.
+    let listener = window_event_listener(ev::hashchange, move |_| code.set(take_code()));
+    on_cleanup(move || listener.remove());
+
+    let link = use_loader(
+        move || code.get(),
+        |code| async move { api::check_setup_link(&code).await },
+    );
+    let LoadStatus {
+        failure,
+        is_outdated,
+        ..
+    } = link.status;
 
     move || {
-        match link.get() {
-        SetupLinkState::Checking => {
+        match (link.current(), failure.get().filter(|_| !is_outdated.get())) {
+        (None, None) => {
             view! { <SignedOutLayout title="Setup"><Skeleton lines=3/></SignedOutLayout> }
                 .into_any()
         }
-        SetupLinkState::Failed(failure) if failure.has_unknown_outcome() => view! {
+        (_, Some(failure)) if failure.has_unknown_outcome() => view! {
             <SignedOutLayout title="Setup">
                 <p class="auth-lead" role="alert">{sentence(&failure.message)}" To try again, reload this page."</p>
             </SignedOutLayout>
         }
         .into_any(),
-        SetupLinkState::Failed(failure) => view! {
+        (_, Some(failure)) => view! {
             <SignedOutLayout title="Invalid setup link">
                 <p class="auth-lead" role="alert">{sentence(&failure.message)}</p>
                 <p class="auth-lead">"To generate a new link, run this on a member's host:"</p>
@@ -99,63 +100,46 @@ pub(crate) fn SetupPage() -> impl IntoView {
             </SignedOutLayout>
         }
         .into_any(),
-        SetupLinkState::Valid(link) if link.first_run => view! {
+        (Some(link), _) if link.first_run => view! {
             <SignedOutLayout title="Create the administrator"><SetupForm code link/></SignedOutLayout>
         }
         .into_any(),
-        SetupLinkState::Valid(link) => view! {
+        (Some(link), _) => view! {
             <SignedOutLayout title=if link.is_declared { "Sign in" } else { "Set password" }><SetupForm code link/></SignedOutLayout>
         }
-        .into_any(),
-    }
+        .into_any(), }
     }
 }
 
 #[component]
-fn SetupForm(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl IntoView {
+fn SetupForm(code: RwSignal<String>, link: Arc<SetupLinkCheckResponse>) -> impl IntoView {
     let auth = use_auth();
     let user = RwSignal::new(link.user.clone());
     let password = RwSignal::new(String::new());
     let confirmation = RwSignal::new(String::new());
     let cluster_name = RwSignal::new(String::new());
-    let busy = RwSignal::new(false);
-    let failure = RwSignal::new(None);
+    let request = use_submit();
     let navigate = StoredValue::new_local(use_navigate());
 
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
-        if busy.get_untracked() {
-            return;
-        }
-        if password.get_untracked() != confirmation.get_untracked() {
-            failure.set(Some(password_mismatch()));
-            return;
-        }
-        if let Some(message) = cluster_name_error(cluster_name.get_untracked().trim()) {
-            failure.set(Some(ApiError {
-                code: None,
-                message,
-                request_id: None,
-            }));
-            return;
-        }
-
-        busy.set(true);
-        failure.set(None);
-        let secret = password.get_untracked();
-        let name = cluster_name.get_untracked();
-        spawn_local(async move {
-            let result = api::complete_setup(&code.get_value(), &secret).await;
-            busy.set(false);
-            match result {
-                Ok(state) => {
-                    store_code(String::new());
-                    let next = name_cluster(name.trim()).await;
-                    auth.set_status(AuthStatus::Known(state));
-                    navigate.with_value(|navigate| navigate(next, Default::default()));
-                }
-                Err(error) => failure.set(Some(error)),
+        let [code, secret, repeated, name] =
+            [code, password, confirmation, cluster_name].map(|text| text.get_untracked());
+        let navigate = navigate.get_value();
+        request.send(async move {
+            if secret != repeated {
+                return Err(password_mismatch());
             }
+            if let Some(message) = cluster_name_error(name.trim()) {
+                return Err(ApiError::invalid_input(&message));
+            }
+
+            let state = api::complete_setup(&code, &secret).await?;
+            store_code(String::new());
+            let next = name_cluster(name.trim()).await;
+            auth.set_status(AuthStatus::Known(state));
+            navigate(next, Default::default());
+            Ok(())
         });
     };
 
@@ -174,8 +158,8 @@ fn SetupForm(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl In
             {link.first_run.then(|| view! {
                 <Field id="cluster-name" label="Cluster name" value=cluster_name autocomplete="off" optional=true hint="Shown in the console and in alerts, such as store-17."/>
             })}
-            <FormError failure/>
-            <SubmitButton label=if link.is_declared { "Sign in" } else { "Save and sign in" } busy/>
+            <FormError failure=request.failure/>
+            <SubmitButton label=if link.is_declared { "Sign in" } else { "Save and sign in" } busy=request.is_busy/>
         </form>
     }
 }
@@ -183,7 +167,7 @@ fn SetupForm(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl In
 /// Saves the cluster's name, and returns the page to continue on: the settings, if the name was rejected.
 async fn name_cluster(name: &str) -> &'static str {
     let changes = SettingChanges::default().set(CLUSTER_NAME, name);
-    if name.is_empty() || api::update_cluster_config(changes).await.is_ok() {
+    if name.is_empty() || api::configure(changes).await.is_ok() {
         "/"
     } else {
         "/settings?edit=cluster-name"
@@ -218,9 +202,5 @@ pub(crate) fn NewPassword(
 }
 
 pub(crate) fn password_mismatch() -> ApiError {
-    ApiError {
-        code: None,
-        message: "Passwords do not match.".into(),
-        request_id: None,
-    }
+    ApiError::invalid_input("Passwords do not match.")
 }

@@ -5,10 +5,8 @@ use kvorum_ui_logic::loopback::is_loopback;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
-use crate::api;
-use crate::last_response::{self, use_polled_value};
 use crate::live_context::use_live;
-use crate::polling::poll_while_mounted;
+use crate::loader::use_get;
 
 const REFRESH_MS: u32 = 60_000;
 
@@ -26,18 +24,12 @@ pub(crate) fn OtherConsoles() -> impl IntoView {
                 .count()
         })
     });
-    let refresh = RwSignal::new(0);
-    poll_while_mounted(refresh, REFRESH_MS);
-    let response = last_response::response(use_polled_value(online, refresh, |_| {
-        api::get(endpoints::ListProcesses)
-    }));
+    let processes = use_get(endpoints::ListProcesses).poll(REFRESH_MS);
+    let response = processes.reload_on(move || online.get()).last;
 
-    let consoles = RwSignal::new(Vec::new());
-    Effect::new(move || {
-        if let Some(members) = response.get() {
-            let host = window().location().host().unwrap_or_default();
-            consoles.set(other_consoles(&members, &host));
-        }
+    let consoles = Memo::new(move |_| {
+        let host = window().location().host().unwrap_or_default();
+        other_consoles(&response.get().unwrap_or_default(), &host)
     });
 
     let is_lost = Memo::new(move |_| {

@@ -109,14 +109,14 @@ fn Health() -> impl IntoView {
 #[component]
 fn Connection() -> impl IntoView {
     let context = use_live();
-    let label = move || match context.connection_status() {
+    let label = move || match context.connection.get() {
         ConnectionStatus::Connecting => "Connecting",
         ConnectionStatus::Live => "Live",
         ConnectionStatus::Stale => "Stale",
         ConnectionStatus::Reconnecting => "Reconnecting",
     };
 
-    let state = move || match context.connection_status() {
+    let state = move || match context.connection.get() {
         ConnectionStatus::Live => "live",
         ConnectionStatus::Connecting => "connecting",
         ConnectionStatus::Stale | ConnectionStatus::Reconnecting => "lost",
@@ -132,7 +132,7 @@ fn Connection() -> impl IntoView {
 
 /// Returns the data's age if it is stale.
 fn age(context: LiveContext) -> Option<String> {
-    let status = context.connection_status();
+    let status = context.connection.get();
     let clock_ms = context.clock_ms.get();
     let age_ms = context.live.with(|live| live.age_ms(clock_ms));
     matches!(

@@ -149,7 +149,7 @@ pub struct HistoryQuery {
 }
 
 /// Parameters of [`ListEvents`](crate::endpoints::ListEvents).
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields, default)]
 pub struct EventsQuery {
@@ -175,7 +175,7 @@ pub struct EventsQuery {
 }
 
 /// Parameters of [`GetTraffic`](crate::endpoints::GetTraffic).
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 pub struct TrafficQuery {
@@ -188,7 +188,7 @@ pub struct TrafficQuery {
 }
 
 /// Parameters of [`ListLogLines`](crate::endpoints::ListLogLines).
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields, default)]
 pub struct LogQuery {

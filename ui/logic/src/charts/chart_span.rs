@@ -92,13 +92,12 @@ impl ChartSpan {
         })
     }
 
-    /// Returns the query of an absolute range for pages and the API; `None` if the range follows the current time.
-    pub fn absolute_query(self) -> Option<String> {
-        let to = self.end_unix_s?;
-        Some(format!(
-            "{FROM}={}&{TO}={to}",
-            to.saturating_sub(self.seconds)
-        ))
+    /// Returns the first and the last second of an absolute range, for the API. Both are `None` if it follows the current time.
+    pub fn bounds(self) -> (Option<u32>, Option<u32>) {
+        let clamp = |unix_s| u32::try_from(unix_s).unwrap_or(u32::MAX);
+        self.end_unix_s
+            .map(|to| (clamp(to.saturating_sub(self.seconds)), clamp(to)))
+            .unzip()
     }
 }
 

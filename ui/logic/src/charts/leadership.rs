@@ -3,7 +3,6 @@
 use kvorum_admin_api::{LeaderChange, LeaderChangeCause};
 
 use crate::charts::plot::TimeRange;
-use crate::sort::sort_by;
 
 /// Start and end of a period, in Unix milliseconds.
 pub type Period = (u64, u64);
@@ -30,7 +29,7 @@ pub fn leaders(changes: &[LeaderChange], time: TimeRange) -> Vec<String> {
     let visible = terms.filter(|(_, period)| position(*period, time).is_some());
 
     let mut names = Vec::from_iter(visible.map(|(change, _)| change.leader.clone()));
-    sort_by(&mut names, String::cmp);
+    names.sort();
     names.dedup();
     names
 }

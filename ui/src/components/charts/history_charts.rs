@@ -2,6 +2,7 @@
 
 use kvorum_admin_api::endpoints;
 use kvorum_admin_api::events::EventKind;
+use kvorum_admin_api::queries::EventsQuery;
 use kvorum_ui_logic::charts::plot::{self, Mark};
 use kvorum_ui_logic::charts::{outages, time_axis};
 use leptos::prelude::*;
@@ -11,18 +12,18 @@ use super::range_controls::ZoomNotice;
 use crate::api;
 use crate::charts::history::HistoryContext;
 use crate::components::{PolledView, Timestamp};
-use crate::last_response::{self, use_polled_value};
+use crate::loader::use_loader;
 use crate::time_zone::offset_ms;
 
 /// Seconds before and after a member's last point that "Zoom to last minute" shows.
 const LAST_MINUTE_S: (u64, u64) = (60, 10);
 /// Number of the newest leader changes that are marked.
-const MARKS_MAX: usize = 100;
+const MARKS_MAX: u16 = 100;
 
 /// Number of cursor positions for keyboard navigation.
 const CURSOR_STEPS: f64 = 120.0;
 
-/// Grid of metrics charts. It is dimmed while a new span is loading or the data is stale.
+/// Grid of metrics charts. It is gray while the data is stale.
 #[component]
 pub(crate) fn HistoryCharts(
     label: &'static str,
@@ -33,21 +34,14 @@ pub(crate) fn HistoryCharts(
 ) -> impl IntoView {
     let history: HistoryContext = expect_context();
     let group = provide_group(history);
-    let status = last_response::status(history.state);
-    let is_outdated = Memo::new(move |_| status.with(|status| status.failure.is_some()));
-
-    let is_stale = Memo::new(move |_| {
-        let span = history.span.get();
-        history
-            .latest
-            .with(|latest| latest.as_ref().is_some_and(|latest| latest.span != span))
-    });
+    let status = history.status;
+    let is_outdated = Memo::new(move |_| status.failure.read().is_some());
 
     view! {
-        <PolledView status refresh=history.refresh lines=9>
+        <PolledView status lines=9>
             {(!is_quiet).then(|| view! { <UnreachableMembers/> })}
             <ZoomNotice/>
-            <section class="grid" class:outdated=is_outdated class:stale=is_stale aria-label=label>
+            <section class="grid" class:outdated=is_outdated aria-label=label>
                 {children()}
             </section>
             <CursorInput group/>
@@ -140,13 +134,20 @@ fn provide_group(history: HistoryContext) -> ChartGroup {
 
 /// Returns markers for the leader changes in the displayed range. One that ended an outage is part of that outage's shade.
 pub(crate) fn leader_marks(history: HistoryContext) -> Memo<Vec<Mark>> {
-    let query = Memo::new(move |_| {
-        let range = history.span.get().absolute_query().unwrap_or_default();
-        format!("kind=leader&limit={MARKS_MAX}&{range}")
-    });
-    let fetch =
-        |query: String| async move { api::get_filtered(endpoints::ListEvents, &query).await };
-    let list = last_response::response(use_polled_value(query, history.refresh, fetch));
+    let list = use_loader(
+        move || history.span.get().bounds(),
+        |(from, to)| async move {
+            let query = EventsQuery {
+                kind: Some(EventKind::Leader),
+                limit: Some(MARKS_MAX),
+                from,
+                to,
+                ..EventsQuery::default()
+            };
+            api::call(endpoints::ListEvents, &query).await
+        },
+    );
+    let list = list.reload_with(history.status).last;
 
     Memo::new(move |_| {
         let list = list.get();

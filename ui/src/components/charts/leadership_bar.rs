@@ -7,7 +7,6 @@ use kvorum_ui_logic::charts::plot::TimeRange;
 use leptos::prelude::*;
 
 use crate::charts::history::HistoryContext;
-use crate::last_response;
 use crate::leader_changes::LeaderChanges;
 use crate::live_context::use_live;
 use crate::time_zone;
@@ -113,7 +112,7 @@ pub(crate) fn LeaderTerms() -> impl IntoView {
 /// Returns the recorded terms that reach into the displayed range, oldest first.
 fn use_terms() -> Memo<Vec<(LeaderChange, Period)>> {
     let history: HistoryContext = expect_context();
-    let changes = last_response::response(expect_context::<LeaderChanges>().state);
+    let changes = expect_context::<LeaderChanges>().0.last;
     let has_leader = use_live().select(|overview| overview.raft.leader_id.is_some());
 
     Memo::new(move |_| {

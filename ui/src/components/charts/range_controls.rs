@@ -22,7 +22,15 @@ use crate::time_zone::{self, offset_ms};
 #[component]
 pub(crate) fn SpanTabs() -> impl IntoView {
     let location = use_location();
-    let HistoryContext { span, time, .. } = expect_context();
+    let HistoryContext {
+        span,
+        time,
+        latest,
+        status,
+        ..
+    } = expect_context();
+    let shows_other_range =
+        move || (status.is_outdated.get() && latest.read().is_some()).to_string();
     let choices = Memo::new(move |_| {
         let path = location.pathname.get();
         let search = location.search.get();
@@ -55,7 +63,7 @@ pub(crate) fn SpanTabs() -> impl IntoView {
     };
 
     view! {
-        <div class="range-picker" title="Drag across a chart to zoom">
+        <div class="range-picker" aria-busy=shows_other_range title="Drag across a chart to zoom">
             {recorded}
             <LinkTabs label="Time range" choices/>
             <button class:active=move || span.get().end_unix_s.is_some() aria-label="Custom range" on:click=move |_| open.set(true)>"Custom"</button>

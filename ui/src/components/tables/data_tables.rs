@@ -1,10 +1,5 @@
-//! Declarative tables. All administration pages share one component and one response type, which keeps the bundle
-//! small.
+//! Declarative tables. All administration pages share one component and one response type.
 
-use std::future::Future;
-use std::pin::Pin;
-
-use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::components::tables::data_tables::row_order::{Sort, visible_ids};
@@ -15,44 +10,54 @@ use leptos_router::hooks::use_location;
 
 use crate::auth::use_auth;
 use crate::components::{ConfirmContext, CopyButton, Menu, PolledView, Timestamp, UsageBar};
-use crate::last_response::{self, use_polled_value};
-use crate::polling::poll_while_mounted;
+use crate::loader::Loader;
 
-/// Pending request that resolves to a page's tables.
-pub(crate) type TablesFuture = Pin<Box<dyn Future<Output = Result<Vec<DataTable>, ApiError>>>>;
+const CARD: &str = "card table-card";
 
-/// Polls `fetch` with `params` and renders each resulting table as a card. A click on a column header sorts the
+/// Renders each of `tables` as a card. A click on a column header sorts the
 /// rows; counts, sizes and durations are sorted by value.
 #[component]
 pub(crate) fn DataTables(
-    params: Memo<String>,
-    fetch: fn(String) -> TablesFuture,
-    refresh_ms: u32,
-    refresh: RwSignal<u32>,
+    tables: Loader<Vec<DataTable>>,
     confirm: ConfirmContext,
     /// Whether tables with several rows have a filter input.
     #[prop(optional)]
     filterable: bool,
+    /// Whether the tables have the metrics of a time range, which must not be readable while another one loads.
+    #[prop(optional)]
+    is_of_range: bool,
     /// Text by which the rows are filtered, for a page that has the input itself.
     #[prop(optional)]
     filter: Option<Signal<String>>,
 ) -> impl IntoView {
-    poll_while_mounted(refresh, refresh_ms);
-    let state = use_polled_value(params, refresh, fetch);
-    let status = last_response::status(state);
-    let response = last_response::response(state);
+    let Loader {
+        last: response,
+        status,
+    } = tables;
     let count = Memo::new(move |_| {
         response.with(|tables| tables.as_ref().map_or(0, |tables| tables.len()))
+    });
+    let outdated = if is_of_range {
+        "card table-card other-range"
+    } else {
+        "card table-card stale"
+    };
+    let class = Signal::derive(move || {
+        if status.is_outdated.get() {
+            outdated
+        } else {
+            CARD
+        }
     });
     let card = move |index: usize| {
         // A memo, so that the rows can read the table without copying it.
         let read =
             move |_: Option<&_>| response.with(|tables| tables.as_ref()?.get(index).cloned());
         let table = Memo::new_with_compare(read, |_, _| true).into();
-        filtered_card(table, filterable, filter, confirm)
+        filtered_card(table, filterable, filter, class, confirm)
     };
     let cards = move || (0..count.get()).map(card).collect_view();
-    view! { <PolledView status refresh lines=5>{cards}</PolledView> }.into_any()
+    view! { <PolledView status lines=5>{cards}</PolledView> }.into_any()
 }
 
 /// Renders one table, for a page that fetches its own data.
@@ -61,13 +66,14 @@ pub(crate) fn table_card(
     filterable: bool,
     confirm: ConfirmContext,
 ) -> AnyView {
-    filtered_card(table, filterable, None, confirm)
+    filtered_card(table, filterable, None, CARD.into(), confirm)
 }
 
 fn filtered_card(
     table: Signal<Option<DataTable>>,
     filterable: bool,
     page_filter: Option<Signal<String>>,
+    class: Signal<&'static str>,
     confirm: ConfirmContext,
 ) -> AnyView {
     let with = move |read: fn(&DataTable) -> String| {
@@ -146,7 +152,7 @@ fn filtered_card(
     let is_repeated = move || page.is_some_and(|page| page.is_titled(&title.get()));
 
     view! {
-        <section class="card table-card">
+        <section class=class>
             <header><h2 class:sr-only=is_repeated>{title}</h2>{filter_input}</header>
             {move || notes.get().into_iter().map(note).collect_view()}
             {body}

@@ -2,4 +2,4 @@
 
 mod data_tables;
 
-pub(crate) use data_tables::{DataTables, TablesFuture, table_card};
+pub(crate) use data_tables::{DataTables, table_card};

@@ -1,8 +1,8 @@
 //! Dialogs of the Applications page.
 
 use kvorum_admin_api::applications::{
-    Application, ApplicationsResponse, CreateApplicationRequest, KeyScope, Prefixes,
-    ReissueCredentialsRequest, UpdateAccessRequest, describe_keys,
+    Application, ApplicationsResponse, CreateApplicationRequest, DeleteApplicationRequest,
+    KeyScope, Prefixes, ReissueCredentialsRequest, UpdateAccessRequest, describe_keys,
 };
 use kvorum_admin_api::{GrantedAccess, KeyPermission, UserChange, endpoints};
 use kvorum_ui_logic::api::ApiError;
@@ -299,8 +299,10 @@ pub(crate) fn delete(name: &str) -> Confirmation {
         "Delete",
         format!("kvorum app remove {name}"),
         move || {
-            let name = name.clone();
-            async move { api::delete_application(name).await.map(drop) }
+            api::change(
+                endpoints::DeleteApplication,
+                DeleteApplicationRequest { name: name.clone() },
+            )
         },
     )
 }
@@ -311,9 +313,11 @@ pub(super) fn enable_auth(warning: String) -> Confirmation {
         warning,
         "Turn on",
         "kvorum ctl auth enable".to_owned(),
-        || async {
-            let change = UserChange::SetAuthentication { enabled: true };
-            api::call(endpoints::ChangeUsers, &change).await.map(drop)
+        || {
+            api::change(
+                endpoints::ChangeUsers,
+                UserChange::SetAuthentication { enabled: true },
+            )
         },
     )
 }

@@ -10,7 +10,6 @@ use kvorum_ui_logic::components::dialogs::confirm::form::{
 };
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use kvorum_ui_logic::pages::certificates::issued::abbreviate;
-use kvorum_ui_logic::sort::sort_by;
 use kvorum_ui_logic::text::bytes::shell_word;
 
 use crate::api;
@@ -168,10 +167,7 @@ fn restore(instance: &Instance) -> Confirmation {
         "If it was dismissed for the certificate, it is restored for all addresses that present it.".to_owned(),
         "Restore",
         String::new(),
-        move || {
-            let request = request.clone();
-            async move { api::call(endpoints::DismissInstance, &request).await.map(drop) }
-        },
+        move || api::change(endpoints::DismissInstance, request.clone()),
     )
     .non_destructive()
 }
@@ -193,7 +189,7 @@ pub(super) fn unidentified(clients: &[UnidentifiedClient]) -> DataTable {
 
     // By address, so that the rows of clients that keep trying do not change places.
     let mut rows: Vec<_> = clients.iter().map(row).collect();
-    sort_by(&mut rows, |one, other| one.id.cmp(&other.id));
+    rows.sort_by(|one, other| one.id.cmp(&other.id));
     DataTable {
         title: "Rejected before they were identified".to_owned(),
         columns: &["From", "Reason", "Attempts", "Last"],

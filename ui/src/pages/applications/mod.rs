@@ -11,10 +11,8 @@ use kvorum_admin_api::endpoints;
 use kvorum_ui_logic::components::tables::data_tables::DataTable;
 use leptos::prelude::*;
 
-use crate::api;
 use crate::components::{ConfirmContext, ConfirmDialog, PageHeader, PolledView, table_card};
-use crate::last_response::{self, use_polled_value};
-use crate::polling::poll_while_mounted;
+use crate::loader::{Loader, use_get};
 use crate::query::use_query;
 
 const REFRESH_MS: u32 = 5000;
@@ -22,14 +20,10 @@ const REFRESH_MS: u32 = 5000;
 #[component]
 pub(crate) fn ApplicationsPage() -> impl IntoView {
     let confirm = ConfirmContext::provide();
-    let refresh = RwSignal::new(0);
-    let params = Memo::new(|_| String::new());
-    poll_while_mounted(refresh, REFRESH_MS);
-    let polled = use_polled_value(params, refresh, |_| api::get(endpoints::ListApplications));
-    let (state, status) = (
-        last_response::response(polled),
-        last_response::status(polled),
-    );
+    let Loader {
+        last: state,
+        status,
+    } = use_get(endpoints::ListApplications).poll(REFRESH_MS);
 
     // Without a selection, the application that needs attention most is shown.
     let query = use_query();
@@ -111,8 +105,8 @@ pub(crate) fn ApplicationsPage() -> impl IntoView {
                 </button>
             </PageHeader>
             {notice}
-            <PolledView status refresh lines=5>{content}</PolledView>
-            <ConfirmDialog confirm refresh/>
+            <PolledView status lines=5>{content}</PolledView>
+            <ConfirmDialog confirm/>
         </div>
     }
     .into_any()

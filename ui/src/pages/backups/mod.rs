@@ -9,10 +9,8 @@ use std::sync::Arc;
 use kvorum_admin_api::backups::BackupOverview;
 use kvorum_admin_api::{Endpoint as _, endpoints};
 use kvorum_settings::BACKUP_TARGET;
-use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::pages::backups::restore_guide;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 
 use super::recovery::step_list;
 use crate::api;
@@ -20,9 +18,9 @@ use crate::auth::use_auth;
 use crate::components::{
     ConfirmContext, ConfirmDialog, DataTables, FormError, PageHeader, PolledView, PrimaryLink,
 };
-use crate::last_response::{self, use_polled_value};
 use crate::live_context::use_live;
-use crate::polling::poll_while_mounted;
+use crate::loader::{Loader, use_edits, use_get, use_loader};
+use crate::submit::{Submit, use_submit};
 
 const POLL_MS: u32 = 2000;
 /// The snapshot table is also refreshed whenever the inventory changes.
@@ -43,13 +41,10 @@ where
 
 #[component]
 pub(crate) fn BackupsPage() -> impl IntoView {
-    let refresh = RwSignal::new(0);
-    poll_while_mounted(refresh, POLL_MS);
-    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| {
-        api::get(endpoints::GetBackupOverview)
-    });
-    let status = last_response::status(state);
-    let overview = last_response::response(state);
+    let Loader {
+        last: overview,
+        status,
+    } = use_get(endpoints::GetBackupOverview).poll(POLL_MS);
 
     // An observer only reads this page.
     let is_root = use_auth().is_root().get_untracked();
@@ -72,10 +67,9 @@ pub(crate) fn BackupsPage() -> impl IntoView {
             not_configured(is_root)
         }
     };
-    let failure = RwSignal::new(None);
-    let actions = move || {
-        (is_root && is_configured.get()).then(|| untrack(|| actions(overview, refresh, failure)))
-    };
+    let request = use_submit();
+    let actions =
+        move || (is_root && is_configured.get()).then(|| untrack(|| actions(overview, request)));
 
     view! {
         <div class="page backups">
@@ -85,9 +79,9 @@ pub(crate) fn BackupsPage() -> impl IntoView {
                 </Show>
                 {actions}
             </PageHeader>
-            <FormError failure/>
-            <PolledView status refresh lines=6>{content}</PolledView>
-            <ConfirmDialog confirm refresh/>
+            <FormError failure=request.failure/>
+            <PolledView status lines=6>{content}</PolledView>
+            <ConfirmDialog confirm/>
         </div>
     }
     .into_any()
@@ -130,24 +124,18 @@ fn not_configured(is_root: bool) -> AnyView {
     .into_any()
 }
 
-fn actions(
-    overview: Overview,
-    refresh: RwSignal<u32>,
-    failure: RwSignal<Option<ApiError>>,
-) -> AnyView {
+fn actions(overview: Overview, request: Submit) -> AnyView {
     let is_saving = select(overview, |overview| {
         overview.state.as_ref().is_some_and(|state| state.is_saving)
     });
-    let is_requesting = RwSignal::new(false);
-    let is_busy = move || is_saving.get() || is_requesting.get();
+    let edits = use_edits();
+    let is_busy = move || is_saving.get() || request.is_busy.get();
 
     let back_up = move |_| {
-        is_requesting.set(true);
-        spawn_local(async move {
+        request.send(async move {
             let result = api::backups::request_snapshot().await;
-            let _ = failure.try_set(result.err());
-            let _ = refresh.try_update(|count| *count += 1);
-            let _ = is_requesting.try_set(false);
+            edits.notify();
+            result.map(drop)
         });
     };
 
@@ -162,28 +150,22 @@ fn actions(
 
 fn summary(overview: Overview, confirm: ConfirmContext, is_root: bool) -> AnyView {
     // Changes when a snapshot is added or deleted.
-    let params = select(overview, |overview| {
+    let snapshots = select(overview, |overview| {
         let inventory = status::inventory(overview);
         let newest = inventory
             .and_then(|inventory| inventory.snapshots.first())
             .map(|snapshot| snapshot.name.clone());
-        format!(
-            "{} {}",
-            inventory.map_or(0, |inventory| inventory.snapshot_count),
-            newest.unwrap_or_default()
-        )
+        (inventory.map(|inventory| inventory.snapshot_count), newest)
     });
 
-    let fetch = if is_root {
-        status::fetch_snapshots
-    } else {
-        status::fetch_without_links
-    };
+    let tables = use_loader(move || is_root, status::fetch_snapshots)
+        .poll(TABLE_POLL_MS)
+        .reload_on(move || snapshots.get());
 
     view! {
         {status::tiles(overview)}
         {status::target(overview, confirm, is_root)}
-        <DataTables params fetch refresh_ms=TABLE_POLL_MS refresh=RwSignal::new(0) confirm/>
+        <DataTables tables confirm/>
         {is_root.then(|| restore_steps(overview))}
     }
     .into_any()

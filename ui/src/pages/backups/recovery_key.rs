@@ -49,7 +49,7 @@ fn confirm(secret: String, changes: SettingChanges) -> Form {
                 let text = "this is not the new key: paste the contents of the latest download";
                 return Err(ApiError::invalid_input(text));
             }
-            api::backups::configure(changes).await?;
+            api::configure(changes).await?;
             Ok(FormOutcome::Close)
         }
     };

@@ -78,7 +78,7 @@ fn target_fields(overview: &BackupOverview) -> Vec<FormField> {
     };
 
     let mut s3_fields = vec![
-        FormField::text(BUCKET, "Bucket")
+        FormField::text(BUCKET, "Bucket").setting(BACKUP_TARGET)
             .value(bucket)
             .hint("Needs a lifecycle rule that expires noncurrent versions and aborts incomplete uploads."),
         FormField::text(FOLDER, "Path prefix")
@@ -95,6 +95,7 @@ fn target_fields(overview: &BackupOverview) -> Vec<FormField> {
         )
         .value(kind),
         FormField::text(DIRECTORY, "Directory")
+            .setting(BACKUP_TARGET)
             .value(directory)
             .hint(&allowed)
             .shown_if(KIND, &[DIRECTORY]),
@@ -218,7 +219,7 @@ async fn save(changes: SettingChanges, has_key: bool) -> Result<FormOutcome, Api
         return super::recovery_key::create(changes).await;
     }
 
-    api::backups::configure(changes).await?;
+    api::configure(changes).await?;
     Ok(FormOutcome::Close)
 }
 
@@ -229,7 +230,7 @@ pub(super) fn end_drill() -> Confirmation {
             .to_owned(),
         "Resume backups",
         format!("kvorum config unset {RESTORE_DRILL}"),
-        || api::backups::configure(SettingChanges::default().unset(RESTORE_DRILL)),
+        || api::configure(SettingChanges::default().unset(RESTORE_DRILL)),
     )
 }
 
@@ -241,6 +242,6 @@ pub(super) fn turn_off() -> Confirmation {
             .to_owned(),
         "Turn off backups",
         format!("kvorum config unset {}", names().collect::<Vec<_>>().join(" ")),
-        move || api::backups::configure(names().fold(SettingChanges::default(), SettingChanges::unset)),
+        move || api::configure(names().fold(SettingChanges::default(), SettingChanges::unset)),
     )
 }

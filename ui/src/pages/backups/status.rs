@@ -8,6 +8,7 @@ use kvorum_settings::{
     BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_RETENTION, BACKUP_S3_ENDPOINT, BACKUP_TARGET,
     RESTORE_DRILL,
 };
+use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use kvorum_ui_logic::components::tile::Stat;
@@ -17,7 +18,7 @@ use leptos::prelude::*;
 
 use super::{Overview, SETUP, recovery_key, select, setup};
 use crate::api;
-use crate::components::{ConfirmContext, TablesFuture, Tile};
+use crate::components::{ConfirmContext, Tile};
 use crate::live_context::use_live;
 use crate::time_zone::day_and_time;
 
@@ -194,27 +195,19 @@ pub(super) fn target(overview: Overview, confirm: ConfirmContext, is_root: bool)
     .into_any()
 }
 
-pub(super) fn fetch_snapshots(_: String) -> TablesFuture {
-    Box::pin(async {
-        let overview = api::get(endpoints::GetBackupOverview).await?;
-        Ok(tables(inventory(&overview)))
-    })
-}
-
-/// Returns the tables for an observer. Their last columns have the links that open or download a backup.
-pub(super) fn fetch_without_links(params: String) -> TablesFuture {
-    Box::pin(async {
-        let mut tables = fetch_snapshots(params).await?;
-        for table in &mut tables {
-            let count = table.columns.len() - 1;
-            table.columns = &table.columns[..count];
-            table
-                .rows
-                .iter_mut()
-                .for_each(|row| row.cells.truncate(count));
-        }
-        Ok(tables)
-    })
+/// Fetches the tables. Their last columns have the links that open or download a backup, which an observer may not do.
+pub(super) async fn fetch_snapshots(has_links: bool) -> Result<Vec<DataTable>, ApiError> {
+    let overview = api::get(endpoints::GetBackupOverview).await?;
+    let mut tables = tables(inventory(&overview));
+    for table in tables.iter_mut().filter(|_| !has_links) {
+        let count = table.columns.len() - 1;
+        table.columns = &table.columns[..count];
+        table
+            .rows
+            .iter_mut()
+            .for_each(|row| row.cells.truncate(count));
+    }
+    Ok(tables)
 }
 
 fn tables(known: Option<&BackupInventory>) -> Vec<DataTable> {

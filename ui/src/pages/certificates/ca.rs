@@ -1,60 +1,32 @@
 //! Cluster CA: the root CA and the console's public certificate.
 
+use std::sync::Arc;
+
 use kvorum_admin_api::{CaResponse, ClusterCaStatus, endpoints};
 use leptos::prelude::*;
 
+use super::REFRESH_MS;
 use super::public_certificate::PublicCertificateCard;
 use super::root_ca::RootCaCard;
-use crate::api;
-use crate::async_value::use_async_value;
-use crate::components::{ConfirmContext, EmptyView, ErrorView, Skeleton};
+use crate::components::{ConfirmContext, EmptyView, Loaded};
+use crate::loader::use_get;
 
 /// Polling interval during a root CA rotation.
-const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_secs(3);
+const ROTATION_REFRESH_MS: u32 = 3000;
 
 #[component]
-pub(super) fn CaCards(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl IntoView {
-    let state = use_async_value(Memo::new(|_| ()), refresh, |()| api::get(endpoints::GetCa));
-    let is_rotating = Memo::new(move |_| {
-        state.with(|state| {
-            let cluster_ca = state.value.as_ref().and_then(|ca| ca.cluster_ca.as_ref());
-            cluster_ca.is_some_and(|cluster_ca| cluster_ca.rotation.is_some())
+pub(super) fn CaCards(confirm: ConfirmContext) -> impl IntoView {
+    let ca = use_get(endpoints::GetCa).after_edits();
+    let is_rotating = move || Some(ca.last.get()?.cluster_ca.as_ref()?.rotation.is_some());
+    ca.poll_with(move || {
+        Some(if is_rotating() == Some(true) {
+            ROTATION_REFRESH_MS
+        } else {
+            REFRESH_MS
         })
     });
 
-    let timer = set_interval_with_handle(
-        move || {
-            if is_rotating.get_untracked() {
-                refresh.update(|count| *count += 1);
-            }
-        },
-        POLL_INTERVAL,
-    );
-
-    // The error is a `JsValue`, which is not `Send`, so `on_cleanup` cannot capture it.
-    let timer = timer.ok();
-    on_cleanup(move || {
-        if let Some(timer) = timer {
-            timer.clear();
-        }
-    });
-
-    // Keep the last response while the next request is in progress.
-    let ca = Memo::new(move |previous: Option<&Option<CaResponse>>| {
-        let value = state.with(|state| state.value.clone());
-        value.or_else(|| previous.cloned().flatten())
-    });
-    let failure = move || state.with(|state| state.failure.clone());
-    let body = move || match (ca.get(), failure()) {
-        (_, Some(failure)) => {
-            view! { <section class="card"><ErrorView failure refresh latest=""/></section> }
-                .into_any()
-        }
-        (Some(ca), None) => view! { <Cards ca confirm/> }.into_any(),
-        (None, None) => view! { <section class="card"><Skeleton lines=4/></section> }.into_any(),
-    };
-
-    body.into_any()
+    view! { <Loaded loader=ca lines=4 let:ca><Cards ca=Arc::unwrap_or_clone(ca) confirm/></Loaded> }
 }
 
 #[component]

@@ -5,13 +5,13 @@ use kvorum_admin_api::{
     CertificateKind, CertificateState, CertificateSummary, PermanentRevocation, Revocation,
     RevocationScopes, RevocationTarget, endpoints, format,
 };
+use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use kvorum_ui_logic::pages::certificates::issued::{DAY_MS, abbreviate, format_expiry};
 use leptos::prelude::*;
 
 use super::confirm::CaAction;
-use crate::components::TablesFuture;
 use crate::live_context::use_live;
 use crate::{api, time_zone};
 
@@ -19,45 +19,43 @@ use crate::{api, time_zone};
 const EXPIRY_WARNING_MS: u64 = 5 * DAY_MS;
 
 /// Fetches the certificates and, if there are any, the revocations.
-pub(super) fn fetch(_: String) -> TablesFuture {
-    Box::pin(async {
-        let Some(ca) = api::get(endpoints::GetCa).await?.cluster_ca else {
-            return Ok(Vec::new());
-        };
+pub(super) async fn fetch() -> Result<Vec<DataTable>, ApiError> {
+    let Some(ca) = api::get(endpoints::GetCa).await?.cluster_ca else {
+        return Ok(Vec::new());
+    };
 
-        let applications = api::get(endpoints::ListApplications).await?.applications;
-        let uses = applications.into_iter();
-        let uses = Vec::from_iter(uses.flat_map(|application| application.activity.certificates));
+    let applications = api::get(endpoints::ListApplications).await?.applications;
+    let uses = applications.into_iter();
+    let uses = Vec::from_iter(uses.flat_map(|application| application.activity.certificates));
 
-        let now_ms = api::now_ms();
-        let scopes = RevocationScopes::new(&ca.certificates);
-        let row = |certificate| certificate_row(certificate, &scopes, &uses, now_ms);
-        let mut tables = vec![DataTable {
-            title: "Certificates".to_owned(),
-            columns: &[
-                "Subject",
-                "Type",
-                "Status",
-                "Serial number",
-                "Access ends",
-                "Key from",
-                "Issued by",
-            ],
-            rows: ca.certificates.iter().map(row).collect(),
-            empty: "No certificates.".to_owned(),
+    let now_ms = api::now_ms();
+    let scopes = RevocationScopes::new(&ca.certificates);
+    let row = |certificate| certificate_row(certificate, &scopes, &uses, now_ms);
+    let mut tables = vec![DataTable {
+        title: "Certificates".to_owned(),
+        columns: &[
+            "Subject",
+            "Type",
+            "Status",
+            "Serial number",
+            "Access ends",
+            "Key from",
+            "Issued by",
+        ],
+        rows: ca.certificates.iter().map(row).collect(),
+        empty: "No certificates.".to_owned(),
+        ..DataTable::default()
+    }];
+
+    if !ca.revocations.is_empty() {
+        tables.push(DataTable {
+            title: "Revocations".to_owned(),
+            columns: &["Subject", "Target", "Date", "Revoked by", "Status"],
+            rows: ca.revocations.iter().map(revocation_row).collect(),
             ..DataTable::default()
-        }];
-
-        if !ca.revocations.is_empty() {
-            tables.push(DataTable {
-                title: "Revocations".to_owned(),
-                columns: &["Subject", "Target", "Date", "Revoked by", "Status"],
-                rows: ca.revocations.iter().map(revocation_row).collect(),
-                ..DataTable::default()
-            });
-        }
-        Ok(tables)
-    })
+        });
+    }
+    Ok(tables)
 }
 
 fn certificate_row(

@@ -10,14 +10,15 @@ pub(super) mod tokens;
 use leptos::prelude::*;
 
 use crate::components::{ConfirmContext, ConfirmDialog, DataTables, PageHeader, PrimaryLink};
+use crate::loader::use_loader;
 use ca::CaCards;
 
 const REFRESH_MS: u32 = 10_000;
 
 #[component]
 pub(crate) fn CertificatesPage() -> impl IntoView {
-    let refresh = RwSignal::new(0);
-    let params = Memo::new(|_| String::new());
+    let tokens = use_loader(|| (), |()| tokens::fetch_for_users()).poll(REFRESH_MS);
+    let issued = use_loader(|| (), |()| issued::fetch()).poll(REFRESH_MS);
     let confirm = ConfirmContext::provide();
     confirm.open_on_query("add", || Some(tokens::admin_form().into()));
 
@@ -26,10 +27,10 @@ pub(crate) fn CertificatesPage() -> impl IntoView {
             <PageHeader help="Certificates issued by the cluster CA. To issue one for a client, go to Applications.">
                 <PrimaryLink label="New administrator certificate" href="/certificates?add=1"/>
             </PageHeader>
-            <DataTables params fetch=tokens::fetch_for_users refresh_ms=REFRESH_MS refresh confirm/>
-            <DataTables params fetch=issued::fetch refresh_ms=REFRESH_MS refresh confirm filterable=true/>
-            <CaCards refresh confirm/>
-            <ConfirmDialog confirm refresh/>
+            <DataTables tables=tokens confirm/>
+            <DataTables tables=issued confirm filterable=true/>
+            <CaCards confirm/>
+            <ConfirmDialog confirm/>
         </div>
     }
     .into_any()

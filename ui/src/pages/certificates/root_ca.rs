@@ -6,12 +6,12 @@ use kvorum_admin_api::{
 };
 use kvorum_ui_logic::pages::certificates::root_ca::STAGES;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 
 use super::confirm::CaAction;
 use super::issued::ExpiryTime;
 use crate::api;
 use crate::components::{ConfirmContext, CopyButton, FormError, RelativeTime, result_view};
+use crate::submit::use_submit;
 
 /// Number of fingerprint digits displayed.
 const FINGERPRINT_DIGITS: usize = 16;
@@ -63,15 +63,13 @@ pub(super) fn RootCaCard(
 /// The certificates with which clients and browsers verify the members. `pem` has the trusted roots.
 #[component]
 fn Downloads(pem: String, confirm: ConfirmContext) -> impl IntoView {
-    let failure = RwSignal::new(None);
+    let request = use_submit();
     let open = move |_| {
-        spawn_local(async move {
-            let result = api::get(endpoints::GetBrowserCertificate).await;
-            let _ = failure.try_set(result.as_ref().err().cloned());
-            if let Ok(certificate) = result {
-                let view = result_view(move || browser_certificate(&certificate));
-                confirm.show_result("Browser certificate".to_owned(), view);
-            }
+        request.send(async move {
+            let certificate = api::get(endpoints::GetBrowserCertificate).await?;
+            let view = result_view(move || browser_certificate(&certificate));
+            confirm.show_result("Browser certificate".to_owned(), view);
+            Ok(())
         });
     };
 
@@ -80,7 +78,7 @@ fn Downloads(pem: String, confirm: ConfirmContext) -> impl IntoView {
             <a class="button" href=pem_href(&pem) download="ca.crt">"Download CA certificate"</a>
             <button on:click=open>"Get browser certificate"</button>
         </p>
-        <FormError failure/>
+        <FormError failure=request.failure/>
         <p class="muted small download-note">
             "The CA certificate is for clients. Do not import it into a browser, which would then trust this CA for \
              every website."

@@ -14,16 +14,16 @@ use leptos::prelude::*;
 
 use super::confirm::CaAction;
 use crate::api;
+use crate::components::CommandLine;
 use crate::components::result_view;
-use crate::components::{CommandLine, TablesFuture};
 use crate::time_zone::offset_ms;
 
-pub(super) fn fetch_for_users(_: String) -> TablesFuture {
-    Box::pin(fetch("Pending certificates", true))
+pub(super) async fn fetch_for_users() -> Result<Vec<DataTable>, ApiError> {
+    fetch("Pending certificates", true).await
 }
 
-pub(crate) fn fetch_for_members(_: String) -> TablesFuture {
-    Box::pin(fetch("Unused join tokens", false))
+pub(crate) async fn fetch_for_members() -> Result<Vec<DataTable>, ApiError> {
+    fetch("Unused join tokens", false).await
 }
 
 /// Returns a table of the tokens that can still be used, if there are any.

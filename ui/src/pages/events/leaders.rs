@@ -18,9 +18,9 @@ use crate::components::{
     ConfirmContext, FormerLeadershipBar, LeadershipBar, PageHeader, PolledView, SpanTabs, Tile,
     TimeAxis, ZoomNotice, table_card,
 };
-use crate::last_response;
 use crate::leader_changes::LeaderChanges;
 use crate::live_context::use_live;
+use crate::loader::Loader;
 
 const ROWS_MAX: usize = 100;
 
@@ -28,9 +28,10 @@ const ROWS_MAX: usize = 100;
 pub(super) fn LeadersView() -> impl IntoView {
     // The timeline needs only the times of the points, and this is the smallest group of values.
     let history = HistoryContext::provide(&[Series::Watches]);
-    let changes = LeaderChanges::provide();
-    let status = last_response::status(changes.state);
-    let response = last_response::response(changes.state);
+    let Loader {
+        last: response,
+        status,
+    } = LeaderChanges::provide().0;
 
     let confirm = ConfirmContext::provide();
     let table = Signal::derive(move || {
@@ -49,7 +50,7 @@ pub(super) fn LeadersView() -> impl IntoView {
         <div class="page leaders">
             <PageHeader view=Memo::new(|_| "/events?kind=leader") help="Which member was the leader, which were down, and why the leader changed."><SpanTabs/></PageHeader>
             <ZoomNotice/>
-            <PolledView status refresh=changes.refresh lines=6>
+            <PolledView status lines=6>
                 <Tiles changes=all/>
                 <Lanes/>
                 {table_card(table, false, confirm)}
@@ -115,7 +116,7 @@ fn Lanes() -> impl IntoView {
         }))
     });
     let history: HistoryContext = expect_context();
-    let changes = last_response::response(expect_context::<LeaderChanges>().state);
+    let changes = expect_context::<LeaderChanges>().0.last;
 
     // Each has the ID of its member unless that is removed, its name, and its downtime.
     let lanes = Memo::new(move |_| {

@@ -6,8 +6,9 @@ use kvorum_admin_api::Endpoint as _;
 use kvorum_admin_api::endpoints;
 use kvorum_admin_api::events::{ClusterEvent, EventKind};
 use kvorum_admin_api::health::Severity;
-use kvorum_admin_api::queries::AuditQuery;
-use kvorum_ui_logic::charts::chart_span::{ChartSpan, replace_parameters};
+use kvorum_admin_api::queries::{AuditQuery, EventsQuery, LogQuery};
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::charts::chart_span::ChartSpan;
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use kvorum_ui_logic::pages::keys::past_sources::PastSources;
 use leptos::prelude::*;
@@ -19,14 +20,14 @@ use super::logs::LogExcerpt;
 use crate::api;
 use crate::auth::use_auth;
 use crate::components::{
-    ConfirmContext, DataTables, FilterBox, PageHeader, QueryTabs, RangeNotice, TablesFuture,
-    fixed_options,
+    ConfirmContext, DataTables, FilterBox, PageHeader, QueryTabs, RangeNotice, fixed_options,
 };
+use crate::loader::use_loader;
 use crate::query::use_query;
 use leaders::LeadersView;
 
 const REFRESH_MS: u32 = 5000;
-const ROWS_MAX: usize = 200;
+const ROWS_MAX: u16 = 200;
 /// Seconds before and after an event that its link to the charts shows.
 const CONTEXT_S: u64 = 120;
 /// Value of the parameter `kind` that includes the routine entries of the audit log.
@@ -66,29 +67,38 @@ pub(crate) fn EventsPage() -> impl IntoView {
 fn Timeline() -> impl IntoView {
     let query = use_query();
     let search = use_location().search;
+    let bounds = Memo::new(move |_| ChartSpan::parse(&search.get()).bounds());
     let range = Memo::new(move |_| {
-        ChartSpan::parse(&search.get())
-            .absolute_query()
-            .unwrap_or_default()
+        let (from, to) = bounds.get();
+        LogQuery {
+            from,
+            to,
+            ..LogQuery::default()
+        }
     });
     let text = RwSignal::new(
         query
             .with_untracked(|query| query.get("text"))
             .unwrap_or_default(),
     );
-    let params = Memo::new(move |_| {
-        let (text, query) = (text.get(), query.get());
+    let params = move || {
+        let (text, query, (from, to)) = (text.get(), query.get(), bounds.get());
         let [kind, failed] = ["kind", "failed"].map(|name| query.get(name));
         // Sign-ins and single edits would bury the rest, so they appear only when the user looks for something.
         let is_unfiltered = kind.is_none() && failed.is_none() && text.is_empty();
-        let filters = [
-            ("except", is_unfiltered.then_some(EventKind::Audit.as_str())),
-            ("text", Some(&*text)),
-            ("kind", kind.as_deref().filter(|kind| *kind != ALL_KINDS)),
-            ("failed", failed.as_deref()),
-        ];
-        replace_parameters("", &range.get(), &filters).split_off(1)
-    });
+        EventsQuery {
+            kind: EventKind::ALL
+                .into_iter()
+                .find(|known| kind.as_deref() == Some(known.as_str())),
+            except: is_unfiltered.then_some(EventKind::Audit),
+            text,
+            failed: failed.as_deref() == Some("true"),
+            from,
+            to,
+            limit: Some(ROWS_MAX),
+        }
+    };
+    let tables = use_loader(params, fetch).poll(REFRESH_MS);
 
     let mut kinds = vec![("", "Notable"), (ALL_KINDS, "All types")];
     let others = EventKind::ALL
@@ -121,8 +131,8 @@ fn Timeline() -> impl IntoView {
                     <QueryTabs label="Result" parameter="failed" options=fixed_options(&RESULTS)/>
                 })}
             </div>
-            <DataTables params fetch refresh_ms=REFRESH_MS refresh=RwSignal::new(0) confirm/>
-            <Show when=move || !range.with(String::is_empty)>
+            <DataTables tables confirm/>
+            <Show when=move || bounds.get().1.is_some()>
                 <Traffic confirm/>
                 {is_root.then(|| view! { <LogExcerpt range/> })}
             </Show>
@@ -131,38 +141,33 @@ fn Timeline() -> impl IntoView {
     .into_any()
 }
 
-fn fetch(filter: String) -> TablesFuture {
-    Box::pin(async move {
-        let list =
-            api::get_filtered(endpoints::ListEvents, &format!("limit={ROWS_MAX}&{filter}")).await?;
-        // Only root sees deletions.
-        let has_deletions = list.events.iter().any(|event| event.deletion.is_some());
-        let sources = fetch_past_sources(has_deletions).await?;
+async fn fetch(query: EventsQuery) -> Result<Vec<DataTable>, ApiError> {
+    let list = api::call(endpoints::ListEvents, &query).await?;
+    // Only root sees deletions.
+    let has_deletions = list.events.iter().any(|event| event.deletion.is_some());
+    let sources = fetch_past_sources(has_deletions).await?;
 
-        let mut notes = Vec::new();
-        if list.is_restricted {
-            notes.push(
-                "Only leader changes are shown. Other events require the root role.".to_owned(),
-            );
-        }
-        if list.is_truncated {
-            notes.push(format!(
-                "The newest {ROWS_MAX} events are shown. Use the filters to find older ones."
-            ));
-        }
+    let mut notes = Vec::new();
+    if list.is_restricted {
+        notes.push("Only leader changes are shown. Other events require the root role.".to_owned());
+    }
+    if list.is_truncated {
+        notes.push(format!(
+            "The newest {ROWS_MAX} events are shown. Use the filters to find older ones."
+        ));
+    }
 
-        Ok(vec![DataTable {
-            title: "Timeline".to_owned(),
-            notes,
-            columns: &["Time", "Type", "Event", "User", "Links"],
-            rows: list
-                .events
-                .into_iter()
-                .map(|event| row(event, &sources))
-                .collect(),
-            empty: "No matching events.".to_owned(),
-        }])
-    })
+    Ok(vec![DataTable {
+        title: "Timeline".to_owned(),
+        notes,
+        columns: &["Time", "Type", "Event", "User", "Links"],
+        rows: list
+            .events
+            .into_iter()
+            .map(|event| row(event, &sources))
+            .collect(),
+        empty: "No matching events.".to_owned(),
+    }])
 }
 
 /// Returns the label and URL of a link to the charts around a time.

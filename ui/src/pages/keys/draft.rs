@@ -2,7 +2,6 @@
 //! editor, a reload or a session expiry. The draft of a revealed value is kept only in memory, which a reload clears.
 
 use kvorum_ui_logic::api::ApiError;
-use kvorum_ui_logic::json;
 use kvorum_ui_logic::keys_url::KeysUrl;
 use kvorum_ui_logic::pages::keys::changes::parent;
 use kvorum_ui_logic::pages::keys::editor::lease_choice::LeaseChoice;
@@ -95,7 +94,7 @@ impl Draft {
 
     fn load(url: &KeysUrl) -> Option<Self> {
         let name = storage_name(url);
-        tab_storage::held(&name).or_else(|| json::parse(&tab_storage::load(&name)?))
+        tab_storage::held(&name).or_else(|| serde_json::from_str(&tab_storage::load(&name)?).ok())
     }
 
     /// Keeps the draft in memory, which is fast enough for each keystroke.

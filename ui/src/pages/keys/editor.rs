@@ -1,5 +1,6 @@
 //! Key editor. It shows the diff of the edit, and both sides of a write conflict.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_admin_api::format;
@@ -19,7 +20,6 @@ use kvorum_ui_logic::text::value_text::{self, InvalidHex, Notation};
 use leptos::ev::{KeyboardEvent, SubmitEvent};
 use leptos::html::Textarea;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 use wasm_bindgen::JsCast as _;
@@ -33,11 +33,12 @@ use super::lease_field::LeaseField;
 use super::masking::MaskedValue;
 use super::version_diff::ValueDiff;
 use super::watchers::WatchedBy;
-use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{
-    CommandLine, ConfirmContext, ErrorView, Field, FormError, Icon, Skeleton, SubmitButton,
+    CommandLine, ConfirmContext, Field, FormError, Icon, Loaded, SubmitButton,
 };
+use crate::loader::{use_edits, use_loader};
+use crate::submit::{Submit, use_submit};
 
 /// A text of more than this size is compared, checked and written to session storage only after a pause in the typing.
 const INSTANT_BYTES_MAX: usize = 4096;
@@ -61,8 +62,7 @@ struct EditorState {
     /// Version that the edit replaces. Only "Overwrite" replaces another one.
     base: StoredValue<Version>,
     editor: RwSignal<Editor>,
-    busy: Memo<bool>,
-    failure: Memo<Option<ApiError>>,
+    request: Submit,
 }
 
 /// Editor for the selected key or a new key.
@@ -78,10 +78,9 @@ pub(super) fn KeyEditor() -> impl IntoView {
         })
     });
 
-    // Use a separate signal, so that refreshing the listing does not reset the editor.
-    let refresh = RwSignal::new(0);
-    let request = Memo::new(move |_| (params.get(), context.is_revealed()));
-    let opened = use_async_value(request, refresh, |(url, reveal)| async move {
+    // It is not reloaded after edits, which would reset the editor.
+    let request = move || (params.get(), context.is_revealed());
+    let opened = use_loader(request, |(url, reveal)| async move {
         let draft = Draft::open(&url, reveal).await?;
         Ok((url, draft))
     });
@@ -102,17 +101,12 @@ pub(super) fn KeyEditor() -> impl IntoView {
                     <Icon shape=IconName::Close/>
                 </a>
             </header>
-            {move || opened.with(|opened| match (&opened.value, &opened.failure) {
-                (Some((_, None)), _) => view! { <MaskedValue/> }.into_any(),
-                (Some((url, Some(draft))), _) => {
-                    view! { <Form url=url.clone() draft=draft.clone()/> }.into_any()
-                }
-                (None, Some(failure)) => {
-                    view! { <ErrorView failure=failure.clone() refresh latest=String::new()/> }
-                        .into_any()
-                }
-                (None, None) => view! { <Skeleton lines=6/> }.into_any(),
-            })}
+            <Loaded loader=opened lines=6 let:opened>
+                {match Arc::unwrap_or_clone(opened) {
+                    (url, Some(draft)) => view! { <Form url draft/> }.into_any(),
+                    (_, None) => view! { <MaskedValue/> }.into_any(),
+                }}
+            </Loaded>
         </article>
     }
 }
@@ -134,8 +128,7 @@ fn Form(url: KeysUrl, draft: Draft) -> impl IntoView {
         is_kept: draft.is_kept,
         base: StoredValue::new(draft.base),
         editor,
-        busy: Memo::new(move |_| editor.with(|editor| editor.is_busy)),
-        failure: Memo::new(move |_| editor.with(|editor| editor.failure.clone())),
+        request: use_submit(),
     };
     Effect::new(move |pending: Option<Option<TimeoutHandle>>| {
         let is_edited = pending.is_some();
@@ -161,7 +154,7 @@ fn Form(url: KeysUrl, draft: Draft) -> impl IntoView {
     });
     Effect::new(move |before: Option<()>| {
         // Saving disables the form, which drops the focus, so a failure restores it.
-        step.with(|_| state.failure.with(|_| ()));
+        step.with(|_| state.request.failure.with(|_| ()));
         if before.is_some() || !state.is_new() {
             // The new step is not in the DOM until the next frame.
             request_animation_frame(focus_step);
@@ -263,7 +256,7 @@ impl EditorState {
             Ok(value) => self.edit(value, self.base.get_value()),
             Err(error) => {
                 let failure = ApiError::invalid_input(&error.to_string());
-                return self.editor.update(|editor| editor.failure = Some(failure));
+                return self.request.send(async { Err(failure) });
             }
         };
         let error = self.syntax_error().filter(|_| !edit.is_unchanged());
@@ -309,21 +302,19 @@ impl EditorState {
     /// Returns a callback that saves an edit, and then navigates to the key if the user may read it.
     fn save_callback(self) -> Callback<Edit> {
         let context: KeysContext = expect_context();
-        let auth = use_auth();
+        let (auth, edits) = (use_auth(), use_edits());
         let navigate = StoredValue::new_local(use_navigate());
 
         Callback::new(move |edit: Edit| {
-            let Some(mut attempts) = self.editor.try_update(Editor::start_save).flatten() else {
-                return;
-            };
+            let mut attempts = self.editor.read_untracked().attempts.clone();
             let url = self.url.get_value();
 
-            spawn_local(async move {
+            self.request.send(async move {
                 let result = attempts.save(&MemberStore, &edit).await;
                 let is_saved = result == Ok(SaveOutcome::Saved);
                 if is_saved {
                     draft::discard(&url);
-                    let _ = context.refresh.try_update(|count| *count += 1);
+                    edits.notify();
                 }
 
                 // The editor may have been unmounted in the meantime.
@@ -340,6 +331,7 @@ impl EditorState {
                     };
                     navigate.with_value(|navigate| navigate(&open.href(), options));
                 }
+                finished.unwrap_or(Ok(()))
             });
         })
     }
@@ -470,7 +462,7 @@ fn Write(state: EditorState, save: Callback<Edit>) -> impl IntoView {
 
     view! {
         <form class="edit" class:long=is_long on:submit=submit on:keydown=on_ctrl_enter(proceed)>
-            <fieldset class="form" disabled=state.busy>
+            <fieldset class="form" disabled=state.request.is_busy>
                 <div class="form">
                     {draft_notice}
                     {change_notice}
@@ -484,11 +476,11 @@ fn Write(state: EditorState, save: Callback<Edit>) -> impl IntoView {
                     <LeaseField choice=state.lease current=current_lease/>
                     {move || state.lease.get().describe().map(|note| view! { <p class="callout">{note}</p> })}
                     <div class="edit-actions">
-                        <FormError failure=state.failure/>
+                        <FormError failure=state.request.failure/>
                         <div class="form-buttons">
                             <span class="muted small shortcut"><kbd>"Ctrl"</kbd><kbd>"Enter"</kbd></span>
                             <Discard state/>
-                            <SubmitButton label busy=state.busy/>
+                            <SubmitButton label busy=state.request.is_busy/>
                         </div>
                     </div>
                     {command}
@@ -597,6 +589,11 @@ fn ConflictView(state: EditorState, save: Callback<Edit>, conflict: Conflict) ->
     let (new_base, value) = (theirs.clone(), ours.clone());
     let overwrite = move |_| save.run(untrack(|| state.edit(value.clone(), new_base.clone())));
 
+    let continue_editing = move |_| {
+        state.request.clear();
+        state.editor.update(Editor::continue_editing);
+    };
+
     view! {
         <div class="form edit">
             <p class="callout" role="alert" tabindex="-1" data-first="">{message}</p>
@@ -606,11 +603,11 @@ fn ConflictView(state: EditorState, save: Callback<Edit>, conflict: Conflict) ->
             <ValueDiff before=base after=state.edited(ours) label="Your change"/>
             <details><summary>"Original value"</summary><pre tabindex="0">{original}</pre></details>
             <p class="muted small">"Overwrite replaces the other change with your value. To keep that change, add it to your value first."</p>
-            <FormError failure=state.failure/>
+            <FormError failure=state.request.failure/>
             <div class="form-buttons">
                 <Discard state/>
-                <button class="destructive" disabled=state.busy on:click=overwrite>"Overwrite"</button>
-                <button class="primary" disabled=state.busy on:click=move |_| state.editor.update(Editor::continue_editing)>"Continue editing"</button>
+                <button class="destructive" disabled=state.request.is_busy on:click=overwrite>"Overwrite"</button>
+                <button class="primary" disabled=state.request.is_busy on:click=continue_editing>"Continue editing"</button>
             </div>
         </div>
     }

@@ -2,6 +2,7 @@
 
 use kvorum_admin_api::queries::ChangeCheckQuery;
 use kvorum_admin_api::{base64, endpoints, format};
+use kvorum_ui_logic::keys_url::KeysUrl;
 use kvorum_ui_logic::live::ConnectionStatus;
 pub(crate) use kvorum_ui_logic::pages::keys::follow::Watched;
 use kvorum_ui_logic::pages::keys::follow::{FollowRequest, Follower, Freshness};
@@ -10,12 +11,13 @@ use leptos::task::spawn_local;
 
 use crate::api;
 use crate::live_context::use_live;
+use crate::loader::Loader;
 
-/// Increments `reload` when the watched keys have changed. `watched` is `None` while the view is loading or paused, so
+/// Calls `reload` when the watched keys have changed. `watched` is `None` while the view is loading or paused, so
 /// requests do not pile up on a slow link. Requests are at least `interval_ms` apart.
 pub(crate) fn follow_changes(
     watched: Memo<Option<Watched>>,
-    reload: RwSignal<u32>,
+    reload: Callback<()>,
     interval_ms: u64,
 ) -> Memo<Freshness> {
     let live = use_live();
@@ -34,10 +36,10 @@ pub(crate) fn follow_changes(
                 if follower.try_update(|follower| follower.complete_check(keys, unchanged_until))
                     == Some(true)
                 {
-                    let _ = reload.try_update(|count| *count += 1);
+                    reload.run(());
                 }
             }),
-            Some(FollowRequest::Reload) => reload.update(|count| *count += 1),
+            Some(FollowRequest::Reload) => reload.run(()),
             None => {}
         }
     });
@@ -48,17 +50,18 @@ pub(crate) fn follow_changes(
     })
 }
 
-/// Returns the counter of one view, which also increases whenever `cause` changes.
-pub(super) fn reload_counter(cause: impl Fn() -> (u32, i64) + 'static) -> RwSignal<u32> {
-    let reload = RwSignal::new(0);
-    Effect::new(move |before: Option<(u32, i64)>| {
-        let now = cause();
-        if before.is_some_and(|before| before != now) {
-            reload.update(|count| *count += 1);
-        }
-        now
+/// Reloads what has been read for the listing `url` when its keys have changed.
+pub(super) fn follow_listing<T: Send + Sync>(
+    loader: Loader<T>,
+    url: Memo<KeysUrl>,
+    revision: fn(&T) -> i64,
+    interval_ms: u64,
+) -> Memo<Freshness> {
+    let watched = Memo::new(move |_| {
+        let watched = Watched::listed(&url.get(), loader.get().as_deref().map(revision));
+        watched.filter(|_| !loader.status.is_loading.get())
     });
-    reload
+    follow_changes(watched, loader.status.reload, interval_ms)
 }
 
 /// Says whether a view is live, and which revision it shows. `loaded` is the one at which it was read.
@@ -72,7 +75,7 @@ pub(super) fn LivePin(
     let live = use_live();
     let has_leader = live.select(|overview| overview.raft.leader_id.is_some());
     let is_live = Memo::new(move |_| {
-        let is_connected = has_leader.get() && live.connection_status() == ConnectionStatus::Live;
+        let is_connected = has_leader.get() && live.connection.get() == ConnectionStatus::Live;
         is_connected && is_following.get() && !freshness.get().is_behind
     });
     let revision = move || format::signed(freshness.get().revision.unwrap_or_else(|| loaded.get()));

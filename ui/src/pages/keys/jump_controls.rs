@@ -8,10 +8,10 @@ use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
-use super::follow::{Watched, follow_changes};
+use super::follow::follow_listing;
 use super::{KeysContext, requests};
 use crate::api::PAGE_SIZE;
-use crate::async_value::use_async_value;
+use crate::loader::use_loader;
 
 /// Shortest time between two outlines.
 const OUTLINE_INTERVAL_MS: u64 = 10_000;
@@ -74,19 +74,19 @@ fn RowSlider() -> impl IntoView {
         ..KeysUrl::default()
     });
 
-    let reload = RwSignal::new(0);
-    let outline = use_async_value(params, reload, move |params| async move {
-        requests::outline(&params).await
-    });
-    let watched = Memo::new(move |_| {
-        outline.with(|outline| Watched::listed(&params.get(), outline, |outline| outline.revision))
-    });
-    follow_changes(watched, reload, OUTLINE_INTERVAL_MS);
+    let outline = use_loader(
+        move || params.get(),
+        |params| async move { requests::outline(&params).await },
+    );
+    follow_listing(
+        outline,
+        params,
+        |outline| outline.revision,
+        OUTLINE_INTERVAL_MS,
+    );
 
     // If the outline fails to load, hide the slider. The listing already reports the error.
-    let lines = Memo::new(move |_| {
-        outline.with(|outline| outline.value.as_ref().map(|outline| outline.lines))
-    });
+    let lines = Memo::new(move |_| Some(outline.get()?.lines));
 
     // Slider position, until the listing has navigated there.
     let slider_row = RwSignal::new(None::<u64>);
@@ -98,19 +98,12 @@ fn RowSlider() -> impl IntoView {
     let position = move || {
         let exact = slider_row.get().or(context.url.with(KeysUrl::position));
         let cursor = context.url.with(|url| url.cursor.clone());
-        outline.with(|outline| Position::of(outline.value.as_ref()?, exact, cursor))
+        Position::of(&*outline.get()?, exact, cursor)
     };
     let navigate = StoredValue::new_local(use_navigate());
     let on_change = move |event| {
         let row = event_target_value(&event).parse().unwrap_or_default();
-        let to = outline.with_untracked(|outline| {
-            let outline = outline.value.as_ref()?;
-            Some(
-                context
-                    .url
-                    .with_untracked(|url| url.jump_to_row(row, outline)),
-            )
-        });
+        let to = untrack(|| Some(context.url.read().jump_to_row(row, &*outline.get()?)));
 
         // Replace the history entry, because the slider is often moved several times in a row.
         let options = NavigateOptions {

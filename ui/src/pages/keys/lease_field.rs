@@ -6,16 +6,14 @@ use kvorum_ui_logic::pages::keys::editor::lease_choice::{DEFAULT_TTL_S, LeaseCho
 use leptos::prelude::*;
 
 use crate::api;
-use crate::async_value::use_async_value;
+use crate::loader::use_loader;
 
 /// Lease picker. `current` is the ID of the key's lease.
 #[component]
 pub(super) fn LeaseField(choice: RwSignal<LeaseChoice>, current: Option<LeaseId>) -> impl IntoView {
-    let leases = use_async_value(Memo::new(|_| ()), RwSignal::new(0), |()| api::leases(""));
+    let leases = use_loader(|| (), |()| api::leases(""));
     let options = move || {
-        let listed = leases
-            .with(|leases| leases.value.clone())
-            .unwrap_or_default();
+        let listed = leases.get().unwrap_or_default();
         let chosen = choice.get_untracked();
         let option = |(choice, label): (LeaseChoice, String)| {
             let is_selected = choice.option() == chosen.option();
@@ -30,7 +28,9 @@ pub(super) fn LeaseField(choice: RwSignal<LeaseChoice>, current: Option<LeaseId>
     let is_new = Memo::new(move |_| matches!(choice.get(), LeaseChoice::New(_)));
     let hint = move || {
         let failure = leases
-            .with(|leases| leases.failure.clone())
+            .status
+            .failure
+            .get()
             .map(|failure| sentence(&failure.message));
         choice.with(LeaseChoice::describe).or(failure)
     };

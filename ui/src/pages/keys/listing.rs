@@ -1,5 +1,7 @@
 //! One page of the key listing: folders, keys and pagination.
 
+use std::sync::Arc;
+
 use kvorum_admin_api::KeyListing;
 use kvorum_ui_logic::keys_url::KeysUrl;
 use kvorum_ui_logic::pages::keys::listing::{describe_position, parent_of};
@@ -16,9 +18,11 @@ pub(super) fn Listing() -> impl IntoView {
     let listing = Memo::new(move |_| {
         context
             .listing
-            .with(|listing| listing.value.clone().unwrap_or_default())
+            .get()
+            .map(Arc::unwrap_or_clone)
+            .unwrap_or_default()
     });
-    let is_outdated = context.is_outdated;
+    let is_outdated = context.listing.status.is_outdated;
     let folders = Memo::new(move |_| listing.with(|listing| listing.folders.clone()));
     let keys = Memo::new(move |_| listing.with(|listing| listing.keys.clone()));
     let parent = Memo::new(move |_| {

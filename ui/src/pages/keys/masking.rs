@@ -1,23 +1,22 @@
 //! Masked values: the placeholder with its Reveal button, and the dialog for the masked prefixes.
 
 use kvorum_admin_api::endpoints;
-use kvorum_admin_api::settings::{ClusterConfig, SettingChanges, UpdateConfigRequest};
+use kvorum_admin_api::settings::{ClusterConfig, SettingChanges};
 use kvorum_settings::MASKED_PREFIXES;
 use kvorum_ui_logic::components::dialogs::confirm::form::{
     Form, FormField, FormOutcome, FormValues,
 };
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::icons::IconName;
-use kvorum_ui_logic::json;
 use kvorum_ui_logic::pages::keys::selected_key::Reveal;
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 
 use super::KeysContext;
 use crate::api;
 use crate::auth::use_auth;
 use crate::components::{ConfirmContext, Icon};
+use crate::submit::use_submit;
 
 const TITLE: &str = "Masked prefixes";
 
@@ -50,21 +49,17 @@ pub(super) fn MaskedValue() -> impl IntoView {
 pub(super) fn MaskedPrefixesButton() -> impl IntoView {
     let confirm: ConfirmContext = expect_context();
     let is_root = use_auth().is_root();
-    let failure = RwSignal::new(None);
+    let request = use_submit();
     let open = move |_| {
-        spawn_local(async move {
-            let config = api::get(endpoints::GetConfig).await;
-            let message = config.as_ref().err().map(|error| sentence(&error.message));
-            // `try_set` returns the value if the page has been left in the meantime.
-            if let (None, Ok(config)) = (failure.try_set(message), config) {
-                confirm.open(form(&config));
-            }
+        request.send(async move {
+            confirm.open(form(&api::get(endpoints::GetConfig).await?));
+            Ok(())
         });
     };
 
     view! {
         {move || is_root.get().then(|| view! { <button on:click=open>{TITLE}</button> })}
-        {move || failure.get().map(|message| view! { <span class="form-error" role="alert">{message}</span> })}
+        {move || request.failure.get().map(|failure| view! { <span class="form-error" role="alert">{sentence(&failure.message)}</span> })}
     }
     .into_any()
 }
@@ -73,9 +68,10 @@ fn form(config: &ClusterConfig) -> Form {
     let value = config
         .setting(MASKED_PREFIXES)
         .and_then(|setting| setting.value.as_deref());
-    let prefixes: Vec<String> = json::parse(value.unwrap_or("[]")).unwrap_or_default();
+    let prefixes: Vec<String> = serde_json::from_str(value.unwrap_or("[]")).unwrap_or_default();
 
     let field = FormField::multiline("prefixes", "Prefixes")
+        .setting(MASKED_PREFIXES)
         .value(&prefixes.join("\n"))
         .placeholder("app/credentials/")
         .hint("One per line. Kubernetes Secrets are always masked.")
@@ -85,7 +81,7 @@ fn form(config: &ClusterConfig) -> Form {
     let save = move |values: FormValues| {
         let changes = SettingChanges::default().set(MASKED_PREFIXES, setting(&stored, &values));
         async move {
-            api::call(endpoints::UpdateConfig, &UpdateConfigRequest { changes }).await?;
+            api::configure(changes).await?;
             Ok(FormOutcome::Close)
         }
     };

@@ -34,7 +34,6 @@ mod watchers;
 use kvorum_admin_api::backups::OpenBackupRequest;
 use kvorum_admin_api::{ErrorCode, KeyListing};
 use kvorum_ui_logic::api::ApiError;
-use kvorum_ui_logic::async_value::AsyncValue;
 use kvorum_ui_logic::keys_url::KeysUrl;
 use kvorum_ui_logic::pages::keys::follow::Freshness;
 use kvorum_ui_logic::pages::keys::listing::from_backup;
@@ -46,18 +45,18 @@ use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
 use crate::api;
-use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{
     ConfirmContext, ConfirmDialog, EmptyView, ErrorView, Menu, PageHeader, Skeleton,
 };
+use crate::loader::{Loader, use_loader};
 use crate::query::use_query;
 use crate::shortcuts::{self, EscapeTarget};
 use access::{NotReadable, PartialNotice};
 use draft::UnsavedEdits;
 use editor::KeyEditor;
 use file_upload::UploadMenu;
-use follow::reload_counter;
+use follow::follow_listing;
 use listing::Listing;
 use masking::MaskedPrefixesButton;
 use panel::KeyPanel;
@@ -76,12 +75,8 @@ pub(crate) use requests::changes as fetch_changes;
 #[derive(Clone, Copy)]
 struct KeysContext {
     url: Memo<KeysUrl>,
-    listing: RwSignal<AsyncValue<KeyListing>>,
-    /// Whether the displayed listing is that of a previous URL.
-    is_outdated: Memo<bool>,
+    listing: Loader<KeyListing>,
     freshness: Memo<Freshness>,
-    /// Incremented to repeat all requests, such as after a write.
-    refresh: RwSignal<u32>,
     /// In a backup, the revision before keys under the prefix were deleted.
     before_deletion: RwSignal<Option<i64>>,
     selected: RwSignal<SelectedKey>,
@@ -107,35 +102,29 @@ impl KeysContext {
 pub(crate) fn KeysPage() -> impl IntoView {
     let query = use_query();
     let url = Memo::new(move |_| query.with(|query| KeysUrl::parse(|name| query.get(name))));
-    let refresh = RwSignal::new(0);
+
     let auth = use_auth();
 
     let listed = Memo::new(move |_| url.with(KeysUrl::listing));
-    let reload = reload_counter(move || (refresh.get(), 0));
-    let answered = RwSignal::new(None);
+
     let before_deletion = RwSignal::new(None);
-    let listing = use_async_value(listed, reload, move |url| async move {
-        let page = match &url.backup {
-            Some(point) => backup_page(point, &url, before_deletion).await,
-            None => api::keys(&url).await,
-        };
-        if listed.try_get_untracked().as_ref() == Some(&url) {
-            answered.set(Some(url));
-        }
-        page
-    });
-    let watched = Memo::new(move |_| {
-        listing.with(|listing| Watched::listed(&listed.get(), listing, |page| page.revision))
-    });
+    let listing = use_loader(
+        move || listed.get(),
+        move |url| async move {
+            match &url.backup {
+                Some(point) => backup_page(point, &url, before_deletion).await,
+                None => api::keys(&url).await,
+            }
+        },
+    )
+    .after_edits();
 
     provide_context(KeysContext {
         url,
         listing,
-        is_outdated: Memo::new(move |_| answered.get() != Some(listed.get())),
-        freshness: follow_changes(watched, reload, 0),
-        refresh,
+        freshness: follow_listing(listing, listed, |page| page.revision, 0),
         before_deletion,
-        selected: follow_selected_key(url, refresh),
+        selected: follow_selected_key(url),
     });
 
     close_on_esc(url);
@@ -156,7 +145,7 @@ pub(crate) fn KeysPage() -> impl IntoView {
     };
 
     let confirm = ConfirmContext::provide();
-    let dialog = PlanDialog::provide(refresh);
+    let dialog = PlanDialog::provide();
 
     let new_href = move || url.with(|url| in_store(url).editing().href());
     view! {
@@ -181,7 +170,7 @@ pub(crate) fn KeysPage() -> impl IntoView {
                 </section>
                 {panel}
             </div>
-            <ConfirmDialog confirm refresh/>
+            <ConfirmDialog confirm/>
             {dialog.view()}
         </div>
     }
@@ -250,7 +239,7 @@ async fn backup_page(
 }
 
 /// Returns the state of the selected key, which learns of each of its changes.
-fn follow_selected_key(url: Memo<KeysUrl>, refresh: RwSignal<u32>) -> RwSignal<SelectedKey> {
+fn follow_selected_key(url: Memo<KeysUrl>) -> RwSignal<SelectedKey> {
     let selected = RwSignal::new(SelectedKey::default());
     Effect::new(move || {
         let url = url.get();
@@ -258,29 +247,31 @@ fn follow_selected_key(url: Memo<KeysUrl>, refresh: RwSignal<u32>) -> RwSignal<S
     });
 
     let key = Memo::new(move |_| url.with(|url| url.key.clone().filter(|_| url.backup.is_none())));
-    let reload = reload_counter(move || (refresh.get(), 0));
-    let read_at = use_async_value(key, reload, move |key| async move {
-        let Some(key) = key else {
-            return Ok(0);
-        };
+    let read_at = use_loader(
+        move || key.get(),
+        move |key| async move {
+            let Some(key) = key else {
+                return Ok(0);
+            };
 
-        let history = api::history(&key, None, 1).await?;
-        let last_change = history.versions.first().map(|version| version.revision);
-        let _ = selected.try_update(|selected| {
-            selected.history_read(&key, last_change, history.current_revision)
-        });
-        Ok(history.current_revision)
-    });
+            let history = api::history(&key, None, 1).await?;
+            let last_change = history.versions.first().map(|version| version.revision);
+            let _ = selected.try_update(|selected| {
+                selected.history_read(&key, last_change, history.current_revision)
+            });
+            Ok(history.current_revision)
+        },
+    )
+    .after_edits();
 
     let watched = Memo::new(move |_| {
-        let read_at = read_at.get();
         Some(Watched {
-            prefix: key.get().filter(|_| !read_at.loading)?,
+            prefix: key.get().filter(|_| !read_at.status.is_loading.get())?,
             is_shallow: true,
-            revision: read_at.value,
+            revision: read_at.get().as_deref().copied(),
         })
     });
-    follow_changes(watched, reload, 0);
+    follow_changes(watched, read_at.status.reload, 0);
     selected
 }
 
@@ -288,21 +279,18 @@ fn follow_selected_key(url: Memo<KeysUrl>, refresh: RwSignal<u32>) -> RwSignal<S
 #[component]
 fn ListingView() -> impl IntoView {
     let context: KeysContext = expect_context();
+    let status = context.listing.status;
     let state = Memo::new(move |_| {
         let is_first_page = context.url.with(|url| url.cursor.is_none());
-        let is_outdated = context.is_outdated.get();
-        context
-            .listing
-            .with(|listing| ListingState::of(listing, is_first_page, is_outdated))
+        let listed = context.listing.get();
+        ListingState::of(listed.as_deref(), is_first_page, status.is_outdated.get())
     });
     move || match state.get() {
         ListingState::Loading => view! { <div class="card"><Skeleton lines=8/></div> }.into_any(),
         ListingState::Empty => view! { <NoKeys/> }.into_any(),
         ListingState::Loaded => view! { <Listing/> }.into_any(),
         ListingState::Failed => {
-            let failure = context
-                .listing
-                .with_untracked(|listing| listing.failure.clone());
+            let failure = status.failure.get_untracked();
             let latest = context.url.with_untracked(|url| url.latest().href());
             let is_forbidden = |failure: &ApiError| failure.code == Some(ErrorCode::Forbidden);
             match failure {
@@ -310,7 +298,7 @@ fn ListingView() -> impl IntoView {
                     view! { <NotReadable all="/keys"/> }.into_any()
                 }
                 failure => failure
-                    .map(|failure| view! { <ErrorView failure refresh=context.refresh latest/> })
+                    .map(|failure| view! { <ErrorView failure reload=status.reload latest/> })
                     .into_any(),
             }
         }
@@ -350,12 +338,12 @@ fn NoKeys() -> impl IntoView {
 }
 
 /// Descends from the first screen while there is only one folder. Later, "All keys" still leads to the top.
-fn start_at_shared_prefix(url: Memo<KeysUrl>, listing: RwSignal<AsyncValue<KeyListing>>) {
+fn start_at_shared_prefix(url: Memo<KeysUrl>, listing: Loader<KeyListing>) {
     let navigate = use_navigate();
     // The effect's value is the URL to descend from, or `None` once that has ended.
     Effect::new(move |expected: Option<Option<KeysUrl>>| {
         let expected = expected.unwrap_or_else(|| Some(KeysUrl::default()))?;
-        let page = listing.with(|listing| listing.value.clone().filter(|_| !listing.loading));
+        let page = listing.get().filter(|_| !listing.status.is_loading.get());
         let Some(page) = page else {
             return Some(expected);
         };

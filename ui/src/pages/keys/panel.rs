@@ -1,8 +1,9 @@
 //! Side panel for the selected key: metadata, value and history.
 
+use std::sync::Arc;
+
 use kvorum_admin_api::kubernetes::ObjectKey;
 use kvorum_admin_api::{KUBERNETES_PREFIX, KeyDetail, KeySummary, LeaseId, format};
-use kvorum_ui_logic::async_value::AsyncValue;
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::icons::IconName;
 use kvorum_ui_logic::keys_url::KeysUrl;
@@ -12,7 +13,6 @@ use leptos::prelude::*;
 
 use super::KeysContext;
 use super::deletion::delete_keys;
-use super::follow::reload_counter;
 use super::history::HistorySection;
 use super::masking::MaskedValue;
 use super::plan::{PlanDialog, copy_form};
@@ -22,18 +22,17 @@ use super::value::ValueSection;
 use super::version_diff::VersionDiff;
 use super::watchers::WatchedBy;
 use crate::api;
-use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{
-    ConfirmContext, CopyButton, ErrorView, Icon, Menu, RelativeTime, Skeleton, author_badge,
+    ConfirmContext, CopyButton, Icon, Loaded, Menu, RelativeTime, author_badge,
 };
 use crate::live_context::use_live;
-use crate::polling::poll_while_mounted;
+use crate::loader::{Loader, use_loader};
 
 const LEASE_REFRESH_MS: u32 = 2000;
 
 /// The fetched key, or `None` if it does not exist.
-type FetchedKey = AsyncValue<Option<KeyDetail>>;
+type FetchedKey = Loader<Option<KeyDetail>>;
 
 #[component]
 pub(super) fn KeyPanel() -> impl IntoView {
@@ -44,29 +43,29 @@ pub(super) fn KeyPanel() -> impl IntoView {
     });
     let request = Memo::new(move |_| (params.get(), context.is_revealed()));
     let selected = context.selected;
-    let reload = reload_counter(move || {
-        (
-            context.refresh.get(),
-            selected.with(|selected| selected.reloads).into(),
-        )
-    });
-    let view = use_async_value(request, reload, move |sent| async move {
-        let ((key, revision), reveal) = &sent;
-        let known_change = selected.try_with_untracked(|selected| selected.last_change);
-        let detail = api::key(key, *revision, *reveal).await?;
+    let view = use_loader(
+        move || request.get(),
+        move |sent| async move {
+            let ((key, revision), reveal) = &sent;
+            let known_change = selected.try_with_untracked(|selected| selected.last_change);
+            let detail = api::key(key, *revision, *reveal).await?;
 
-        // The response for a missing key has no revision.
-        let read_at = detail
-            .as_ref()
-            .map(|detail| detail.revision)
-            .or(known_change);
-        if let Some(read_at) =
-            read_at.filter(|_| request.try_get_untracked().as_ref() == Some(&sent))
-        {
-            selected.update(|selected| selected.value_read(key, read_at));
-        }
-        Ok(detail)
-    });
+            // The response for a missing key has no revision.
+            let read_at = detail
+                .as_ref()
+                .map(|detail| detail.revision)
+                .or(known_change);
+            if let Some(read_at) =
+                read_at.filter(|_| request.try_get_untracked().as_ref() == Some(&sent))
+            {
+                selected.update(|selected| selected.value_read(key, read_at));
+            }
+            Ok(detail)
+        },
+    );
+    view.after_edits()
+        .reload_on(move || selected.read().reloads);
+
     let name = Memo::new(move |_| params.with(|(key, _)| bytes::escaped(key)));
     let close = move || url.with(|url| url.closed().href());
 
@@ -85,16 +84,12 @@ pub(super) fn KeyPanel() -> impl IntoView {
         let current = move || (is_history.get() == history).then_some("true");
         view! { <a href=href prop:replace=true data-noscroll="" aria-current=current>{label}</a> }
     };
-    // Memoized, so that a request in flight does not redraw the value.
-    let shown = Memo::new(move |_| FetchedKey {
-        loading: false,
-        ..view.get()
-    });
+    let latest = Signal::derive(move || url.read().latest_version().href());
     let value = move || {
         view! {
             <OldVersion view/>
-            {move || body(shown, context)}
-            <VersionDiff params=request reload/>
+            <Loaded loader=view lines=6 latest let:detail>{body(Arc::unwrap_or_clone(detail), context)}</Loaded>
+            <VersionDiff params=request/>
             {move || view! { <WatchedBy key=params.get().0/> }}
         }
     };
@@ -121,28 +116,21 @@ pub(super) fn KeyPanel() -> impl IntoView {
 
 /// Edit and Delete buttons, shown for the latest version to users who may write the key. Only kubectl edits an object.
 #[component]
-fn Actions(view: RwSignal<FetchedKey>) -> impl IntoView {
+fn Actions(view: FetchedKey) -> impl IntoView {
     let context: KeysContext = expect_context();
     let confirm: ConfirmContext = expect_context();
     let auth = use_auth();
     let latest = Memo::new(move |_| {
         let is_old = context.url.with(|url| url.key_revision().is_some());
-        let row = view.with(|view| {
-            view.value
-                .as_ref()?
-                .as_ref()
-                .map(|view| view.summary.clone())
-        });
+        let row = select(view, |detail| detail.summary.clone());
         row.filter(|row| !is_old && auth.can_write(&row.key.bytes()))
     });
 
-    let has_full_value = Memo::new(move |_| view.with(has_full_value));
-    let is_editable = Memo::new(move |_| {
-        view.with(|view| !matches!(&view.value, Some(Some(view)) if is_object(view)))
-    });
+    let is_complete = Memo::new(move |_| has_full_value(view));
+    let is_editable = Memo::new(move |_| select(view, is_object) != Some(true));
     let edit = move || {
         let href = || context.url.with(|url| url.editing().href());
-        (has_full_value.get() && is_editable.get())
+        (is_complete.get() && is_editable.get())
             .then(|| view! { <a href=href() class="button" data-noscroll="">"Edit"</a> })
     };
 
@@ -161,7 +149,7 @@ fn Actions(view: RwSignal<FetchedKey>) -> impl IntoView {
     };
 
     let deleted_namespace = Memo::new(move |_| {
-        let is_missing = view.with(|view| matches!(view.value, Some(None)));
+        let is_missing = view.get().is_some_and(|detail| detail.is_none());
         let key = context
             .url
             .with(|url| url.key.clone().filter(|_| url.key_revision().is_none()))?;
@@ -186,9 +174,16 @@ fn Actions(view: RwSignal<FetchedKey>) -> impl IntoView {
     }
 }
 
+/// Returns a part of the key, if it has loaded and exists.
+fn select<T>(view: FetchedKey, part: fn(&KeyDetail) -> T) -> Option<T> {
+    view.get()?.as_ref().as_ref().map(part)
+}
+
 /// Returns `true` if the value is neither truncated nor masked, which editing and restoring require.
-fn has_full_value(view: &FetchedKey) -> bool {
-    matches!(&view.value, Some(Some(view)) if !view.is_value_truncated && !view.summary.is_masked)
+fn has_full_value(view: FetchedKey) -> bool {
+    select(view, |detail| {
+        !detail.is_value_truncated && !detail.summary.is_masked
+    }) == Some(true)
 }
 
 fn confirm_delete(row: &KeySummary, undo: &str) -> Confirmation {
@@ -211,34 +206,25 @@ fn confirm_delete(row: &KeySummary, undo: &str) -> Confirmation {
     )
 }
 
-/// Renders the panel body for the current request state.
-fn body(view: Memo<FetchedKey>, context: KeysContext) -> AnyView {
-    let latest = || context.url.with(|url| url.latest_version().href());
-    view.with(|view| match (&view.value, &view.failure) {
-        (Some(Some(view)), _) if view.summary.is_masked => {
-            view! { <Metadata view=view.clone()/> <MaskedValue/> }.into_any()
+fn body(detail: Option<KeyDetail>, context: KeysContext) -> AnyView {
+    match detail {
+        Some(view) if view.summary.is_masked => {
+            view! { <Metadata view/> <MaskedValue/> }.into_any()
         }
-        (Some(Some(view)), _) => {
-            view! { <Metadata view=view.clone()/> <ValueSection view=view.clone()/> }.into_any()
-        }
-        (Some(None), _) => {
+        Some(view) => view! { <Metadata view=view.clone()/> <ValueSection view/> }.into_any(),
+        None => {
             let revision = context.url.with(|url| url.key_revision());
             let suffix = revision.map_or_else(String::new, |at| {
                 format!(" at revision {}", format::signed(at))
             });
             view! { <p class="empty-text">"This key does not exist"{suffix}"."</p> }.into_any()
         }
-        (None, Some(failure)) => {
-            view! { <ErrorView failure=failure.clone() refresh=context.refresh latest=latest()/> }
-                .into_any()
-        }
-        (None, None) => view! { <Skeleton lines=6/> }.into_any(),
-    })
+    }
 }
 
 /// Banner shown while viewing an old version of the key.
 #[component]
-fn OldVersion(view: RwSignal<FetchedKey>) -> impl IntoView {
+fn OldVersion(view: FetchedKey) -> impl IntoView {
     let context: KeysContext = expect_context();
     let at = Memo::new(move |_| context.url.with(|url| url.at));
     let auth = use_auth();
@@ -253,12 +239,7 @@ fn OldVersion(view: RwSignal<FetchedKey>) -> impl IntoView {
     };
 
     let mod_revision = move || {
-        let found = view.with(|view| {
-            view.value
-                .as_ref()?
-                .as_ref()
-                .map(|view| view.summary.mod_revision)
-        });
+        let found = select(view, |detail| detail.summary.mod_revision);
         found.or(at.get()).map(format::signed)
     };
 
@@ -267,7 +248,7 @@ fn OldVersion(view: RwSignal<FetchedKey>) -> impl IntoView {
         let can_write = context
             .url
             .with(|url| url.key.as_deref().is_some_and(|key| auth.can_write(key)));
-        (can_write && view.with(has_full_value))
+        (can_write && has_full_value(view))
             .then(|| view! { <a href=href class="button">"Roll back…"</a> })
     };
 
@@ -287,15 +268,16 @@ fn OldVersion(view: RwSignal<FetchedKey>) -> impl IntoView {
 
 /// Renders a link to a lease, with its remaining time. That is polled, because the lease's client may renew it.
 fn lease(id: LeaseId) -> AnyView {
-    let refresh = RwSignal::new(0);
-    poll_while_mounted(refresh, LEASE_REFRESH_MS);
-    let remaining_ms = use_async_value(Memo::new(|_| ()), refresh, move |()| async move {
-        let report = api::leases(&id.to_string()).await?;
-        Ok(report.leases.first().map(|lease| lease.remaining_ms))
-    });
+    let remaining_ms = use_loader(
+        move || id,
+        |id| async move {
+            let report = api::leases(&id.to_string()).await?;
+            Ok(report.leases.first().map(|lease| lease.remaining_ms))
+        },
+    )
+    .poll(LEASE_REFRESH_MS);
     let remaining = move || {
-        let remaining_ms =
-            remaining_ms.with(|state| state.value.flatten().filter(|_| state.failure.is_none()))?;
+        let remaining_ms = (*remaining_ms.get()?)?;
         Some(format!(" · {} left", format::duration(remaining_ms)))
     };
 

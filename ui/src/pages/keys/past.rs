@@ -1,6 +1,7 @@
 //! Points in the past: choosing one, and finding its revision.
 
 use kvorum_admin_api::backups::OpenBackupRequest;
+use kvorum_admin_api::queries::RevisionQuery;
 use kvorum_admin_api::{ErrorCode, endpoints, format};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::form::{FormField, FormValues};
@@ -46,30 +47,32 @@ pub(crate) async fn fetch_past_sources(with_backups: bool) -> Result<PastSources
 pub(super) async fn locate(point: OpenBackupRequest, is_root: bool) -> Result<Past, ApiError> {
     let compacted = fetch_past_sources(false).await?.compact_revision;
     let reason = match (point.revision, point.unix_ms) {
-        (Some(revision), _) => match requests::revision(&format!("revision={revision}")).await {
+        (Some(revision), _) => match requests::revision(revision).await {
             Ok(found) => return Ok(Past::History(found.revision)),
             Err(error) if error.code == Some(ErrorCode::Compacted) => {
                 format!("revision {} has been compacted", format::signed(revision))
             }
             Err(error) => return Err(error),
         },
-        (None, Some(unix_ms)) => match requests::revision(&format!("unix_s={}", unix_ms / 1000))
-            .await
-        {
-            // The store was empty at any earlier time, so a mistyped year would delete all keys.
-            Ok(found) if found.revision == 1 => "that time precedes the first change".to_owned(),
-            Ok(found) => return Ok(Past::History(found.revision)),
-            Err(error)
-                if error.code == Some(ErrorCode::NotFound)
-                    && unix_ms.unsigned_abs() < api::now_ms() =>
-            {
-                format!(
-                    "the history begins after that time, at revision {}",
-                    format::signed(compacted)
-                )
+        (None, Some(unix_ms)) => {
+            match api::call(endpoints::FindRevision, &RevisionQuery::at_time(unix_ms)).await {
+                // The store was empty at any earlier time, so a mistyped year would delete all keys.
+                Ok(found) if found.revision == 1 => {
+                    "that time precedes the first change".to_owned()
+                }
+                Ok(found) => return Ok(Past::History(found.revision)),
+                Err(error)
+                    if error.code == Some(ErrorCode::NotFound)
+                        && unix_ms.unsigned_abs() < api::now_ms() =>
+                {
+                    format!(
+                        "the history begins after that time, at revision {}",
+                        format::signed(compacted)
+                    )
+                }
+                Err(error) => return Err(error),
             }
-            Err(error) => return Err(error),
-        },
+        }
         (None, None) => return Ok(Past::Backup(point)),
     };
 

@@ -1,5 +1,7 @@
 //! Bulk actions panel: counts, exports, imports and deletes all keys under the prefix.
 
+use std::sync::Arc;
+
 use kvorum_admin_api::{KeyOutline, format, health};
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::icons::IconName;
@@ -11,13 +13,13 @@ use leptos::prelude::*;
 use web_sys::HtmlInputElement;
 
 use super::bulk::{Bulk, BulkView};
-use super::follow::{Watched, follow_changes, reload_counter};
+use super::follow::follow_listing;
 use super::plan::PlanDialog;
 use super::{KeysContext, requests};
-use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{ConfirmContext, ErrorView, Icon, Skeleton};
 use crate::live_context::use_live;
+use crate::loader::use_loader;
 
 /// Confirmation text for deleting all keys, where there is no prefix to type.
 const ALL: &str = "all keys";
@@ -39,34 +41,31 @@ pub(super) fn PrefixPanel() -> impl IntoView {
 
     let prefix = Memo::new(move |_| params.with(|params| params.prefix.clone()));
 
-    let reload = reload_counter(move || (context.refresh.get(), 0));
-    let fetched = use_async_value(params, reload, move |params| async move {
-        let outline = requests::outline(&params).await?;
-        Ok((params, outline))
-    });
-    let watched = Memo::new(move |_| {
-        fetched.with(|fetched| {
-            Watched::listed(&params.get(), fetched, |(_, outline)| outline.revision)
-        })
-    });
-    follow_changes(watched, reload, LIVE_INTERVAL_MS);
+    let fetched = use_loader(
+        move || params.get(),
+        |params| async move { requests::outline(&params).await },
+    )
+    .after_edits();
+    follow_listing(
+        fetched,
+        params,
+        |outline| outline.revision,
+        LIVE_INTERVAL_MS,
+    );
 
-    let current = Memo::new(move |_| {
-        let (requested, outline) = fetched.with(|fetched| fetched.value.clone())?;
-        (requested == params.get()).then_some(outline)
-    });
+    let current = Memo::new(move |_| fetched.current().map(Arc::unwrap_or_clone));
     let outline = Memo::new(move |_| current.get().unwrap_or_default());
 
     // A new count must not rebuild the form, which would drop the file that is being selected.
     let state = Memo::new(move |_| {
-        let failure = fetched.with(|fetched| fetched.failure.clone());
+        let failure = fetched.status.failure.get();
         (current.with(Option::is_some).then(|| params.get()), failure)
     });
-    let bulk = Bulk::new(context.refresh);
+    let bulk = Bulk::new();
     let body = move || match state.get() {
         (Some(params), _) => view! { <Actions outline params bulk/> }.into_any(),
         (None, Some(failure)) => {
-            view! { <ErrorView failure refresh=reload latest=String::new()/> }.into_any()
+            view! { <ErrorView failure reload=fetched.status.reload/> }.into_any()
         }
         (None, None) => view! { <Skeleton lines=3/> }.into_any(),
     };
@@ -203,7 +202,7 @@ fn confirm_delete(prefix: &[u8], outline: &KeyOutline, undo: &str, bulk: Bulk) -
         command,
         move || {
             let prefix = prefix.clone();
-            async move { bulk.handle_start(requests::delete(&prefix, revision).await) }
+            async move { bulk.run(requests::delete(&prefix, revision)).await }
         },
     );
     confirmation.challenge = Some((word.clone(), format!("To confirm, type: {word}")));

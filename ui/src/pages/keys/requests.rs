@@ -3,7 +3,7 @@
 use kvorum_admin_api::Endpoint as _;
 use kvorum_admin_api::changes::ChangeList;
 use kvorum_admin_api::queries::BulkChangeQuery;
-use kvorum_admin_api::queries::{ChangesQuery, ExportQuery, SearchQuery};
+use kvorum_admin_api::queries::{ChangesQuery, ExportQuery, RevisionQuery, SearchQuery};
 use kvorum_admin_api::{
     BulkChange, BulkChangeRequest, ByteString, KeyOutline, KeySearchPage, RevisionTime,
     StopBulkChangeRequest, base64, endpoints,
@@ -37,9 +37,13 @@ pub(super) async fn outline(page: &KeysUrl) -> Result<KeyOutline, ApiError> {
     api::call(endpoints::GetKeyOutline, &api::listing_query(page)).await
 }
 
-/// Returns a readable revision and its time, given `revision=N` or `unix_s=N`.
-pub(super) async fn revision(query: &str) -> Result<RevisionTime, ApiError> {
-    api::get_filtered(endpoints::FindRevision, query).await
+/// Returns a revision with its time, if it is readable.
+pub(super) async fn revision(revision: i64) -> Result<RevisionTime, ApiError> {
+    let query = RevisionQuery {
+        revision: Some(revision),
+        unix_s: None,
+    };
+    api::call(endpoints::FindRevision, &query).await
 }
 
 /// Returns the download URL for exporting the keys under a prefix, at a revision or at the time of the download.

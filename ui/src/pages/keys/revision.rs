@@ -15,10 +15,10 @@ use leptos_router::hooks::use_navigate;
 use super::past::{Past, locate, parse_point, point_fields};
 use super::plan::{PlanDialog, Rollback};
 use super::{KeysContext, requests};
-use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{ConfirmContext, Icon, Timestamp};
 use crate::live_context::use_live;
+use crate::loader::use_loader;
 
 /// Returns the oldest readable and the latest revision of the store, once they are known.
 pub(super) fn use_revision_range() -> Memo<Option<(i64, i64)>> {
@@ -104,15 +104,13 @@ fn RollBackButton() -> impl IntoView {
 
 /// Banner shown while the page lists a backup.
 fn backup_banner(context: KeysContext, point: OpenBackupRequest) -> AnyView {
-    let text = move || {
-        context.listing.with(|listing| match &listing.value {
-            _ if listing.loading => "Opening the backup…".to_owned(),
-            Some(page) => format!(
-                "Viewing the backups as of revision {}.",
-                format::signed(page.revision)
-            ),
-            None => "Failed to open the backup.".to_owned(),
-        })
+    let text = move || match context.listing.get() {
+        _ if context.listing.status.is_loading.get() => "Opening the backup…".to_owned(),
+        Some(page) => format!(
+            "Viewing the backups as of revision {}.",
+            format::signed(page.revision)
+        ),
+        None => "Failed to open the backup.".to_owned(),
     };
     let deleted = move || {
         let revision = context.before_deletion.get()?;
@@ -149,10 +147,12 @@ pub(super) fn BackupKeyPanel() -> impl IntoView {
     let close = move || context.url.with(|url| url.closed().href());
 
     let value = move || {
-        context.listing.with(|listing| {
-            let mut rows = listing.value.as_ref()?.keys.iter();
-            rows.find(|row| row.key.bytes() == key()).map(preview)
-        })
+        let listing = context.listing.get()?;
+        listing
+            .keys
+            .iter()
+            .find(|row| row.key.bytes() == key())
+            .map(preview)
     };
     let restore = move |_| {
         if let Some(point) = context.url.get_untracked().backup {
@@ -185,7 +185,7 @@ pub(super) fn PastBanner() -> impl IntoView {
     // The revision, and the oldest readable one if it has been compacted and the backups have not supplied it.
     let state = Memo::new(move |_| {
         let (revision, (oldest, latest)) = context.url.with(|url| url.revision).zip(range.get())?;
-        let has_failed = context.listing.with(|listing| listing.failure.is_some());
+        let has_failed = context.listing.status.failure.read().is_some();
         let is_gone = revision < oldest && has_failed;
         (revision <= latest).then_some((revision, is_gone.then_some(oldest)))
     });
@@ -233,14 +233,10 @@ pub(super) fn PastBanner() -> impl IntoView {
 /// Time of a revision. Empty if it is unknown.
 #[component]
 fn WriteTime(revision: i64) -> impl IntoView {
-    let found = use_async_value(
-        Memo::new(move |_| revision),
-        RwSignal::new(0),
-        |revision| async move { requests::revision(&format!("revision={revision}")).await },
-    );
+    let found = use_loader(move || revision, requests::revision);
 
     move || {
-        let unix_s = found.with(|found| found.value?.unix_s)?;
+        let unix_s = found.get()?.unix_s?;
         Some(view! { ", written at "<Timestamp unix_ms=unix_s * 1000/> })
     }
 }

@@ -7,15 +7,16 @@ use kvorum_ui_logic::keys_url::KeysUrl;
 use kvorum_ui_logic::pages::keys::search::SearchState;
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
-use super::follow::{LivePin, follow_changes, reload_counter};
+use super::follow::{LivePin, follow_changes};
 use super::rows::KeyTable;
 use super::{KeysContext, requests};
 use crate::components::ErrorView;
+use crate::loader::use_edits;
 use crate::shortcuts::SEARCH_ID;
+use crate::submit::{Submit, use_submit};
 
 /// Time without a keystroke after which the names are searched.
 const TYPING_PAUSE: Duration = Duration::from_millis(200);
@@ -92,18 +93,10 @@ pub(super) fn SearchBox() -> impl IntoView {
 struct Search {
     params: Memo<KeysUrl>,
     state: RwSignal<SearchState>,
-    /// Generation counter. Responses from earlier generations are discarded.
-    generation: StoredValue<u32>,
+    requests: Submit,
 }
 
 impl Search {
-    /// Discards the responses to earlier requests, and returns the generation of the next ones.
-    fn supersede(self) -> u32 {
-        self.generation
-            .update_value(|generation| *generation = generation.wrapping_add(1));
-        self.generation.get_value()
-    }
-
     /// Continues until `MATCHES_SHOWN` more matches are found or all keys have been searched.
     fn resume(self) {
         self.state.update(|state| {
@@ -126,19 +119,15 @@ impl Search {
     }
 
     fn run(self, mut state: SearchState, match_limit: usize, shows_progress: bool) {
-        let generation = self.supersede();
         let params = self.params.get_untracked();
 
-        spawn_local(async move {
+        self.requests.restart(async move {
             loop {
                 let result = requests::search(&params, state.next.clone()).await;
 
-                // Stop if the search was superseded or the component has been unmounted.
-                if self.generation.try_get_value() != Some(generation) {
-                    return;
-                }
                 if !state.add(result, match_limit) {
-                    return self.state.set(state);
+                    self.state.set(state);
+                    return Ok(());
                 }
                 if shows_progress {
                     self.state.set(state.clone());
@@ -148,7 +137,7 @@ impl Search {
     }
 
     fn stop(self) {
-        self.supersede();
+        self.requests.cancel();
         self.state.update(|state| {
             state.is_running = false;
             state.is_repeating = false;
@@ -164,24 +153,18 @@ pub(super) fn SearchResults() -> impl IntoView {
     let search = Search {
         params: Memo::new(move |_| context.url.with(KeysUrl::closed)),
         state: RwSignal::default(),
-        generation: StoredValue::new(0),
+        requests: use_submit(),
     };
     let state = search.state;
-    let refresh = reload_counter(move || (context.refresh.get(), 0));
-    Effect::new(move |before: Option<KeysUrl>| {
-        refresh.track();
-        let params = search.params.get();
-        if before.as_ref() == Some(&params) {
-            search.repeat();
-        } else {
-            state.set(SearchState::default());
-            search.resume();
-        }
-        params
+    let reload = Callback::new(move |()| search.repeat());
+    use_edits().listen(reload);
+    Effect::new(move || {
+        search.params.with(|_| state.set(SearchState::default()));
+        search.resume();
     });
 
     let watched = Memo::new(move |_| state.with(|state| state.watched(&search.params.get())));
-    let freshness = follow_changes(watched, refresh, LIVE_INTERVAL_MS);
+    let freshness = follow_changes(watched, reload, LIVE_INTERVAL_MS);
     let is_following = Signal::derive(move || {
         search.params.with(KeysUrl::is_live) && !state.with(|state| state.is_stopped)
     });
@@ -202,7 +185,7 @@ pub(super) fn SearchResults() -> impl IntoView {
     let failed = move || {
         failure
             .get()
-            .map(|failure| view! { <ErrorView failure refresh latest=latest()/> })
+            .map(|failure| view! { <ErrorView failure reload latest=latest()/> })
     };
     let close = move || context.url.with(|url| url.listing().href());
 

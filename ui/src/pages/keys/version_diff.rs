@@ -1,5 +1,7 @@
 //! Diff between the displayed version of a key and another version.
 
+use std::sync::Arc;
+
 use kvorum_admin_api::changes::{Hunk, KeyDiff, ValuePreview};
 use kvorum_admin_api::{ErrorCode, format};
 use kvorum_ui_logic::api::ApiError;
@@ -12,8 +14,8 @@ use leptos::prelude::*;
 
 use super::KeysContext;
 use crate::api;
-use crate::async_value::use_async_value;
-use crate::components::{Diff, ErrorView, Skeleton};
+use crate::components::{Diff, Loaded};
+use crate::loader::use_loader;
 
 /// Key and revision of the displayed version, and whether the user has revealed it.
 type ValueRequest = ((Vec<u8>, Option<i64>), bool);
@@ -44,7 +46,7 @@ pub(super) async fn version(
 
 /// Shows the diff against the revision in the URL, if any.
 #[component]
-pub(super) fn VersionDiff(params: Memo<ValueRequest>, reload: RwSignal<u32>) -> impl IntoView {
+pub(super) fn VersionDiff(params: Memo<ValueRequest>) -> impl IntoView {
     let context: KeysContext = expect_context();
     let compared = Memo::new(move |_| context.url.with(|url| url.compared));
     let close = move || {
@@ -66,7 +68,7 @@ pub(super) fn VersionDiff(params: Memo<ValueRequest>, reload: RwSignal<u32>) -> 
                         <span class="spacer"></span>
                         <a href=close prop:replace=true data-noscroll="" class="button">"Close"</a>
                     </header>
-                    <DiffBody params revision reload/>
+                    <DiffBody params revision/>
                 </section>
             }
         })
@@ -75,38 +77,39 @@ pub(super) fn VersionDiff(params: Memo<ValueRequest>, reload: RwSignal<u32>) -> 
 
 /// Diff from the version at `revision` to the requested one.
 #[component]
-pub(super) fn DiffBody(
-    params: Memo<ValueRequest>,
-    revision: i64,
-    reload: RwSignal<u32>,
-) -> impl IntoView {
+pub(super) fn DiffBody(params: Memo<ValueRequest>, revision: i64) -> impl IntoView {
     let context: KeysContext = expect_context();
-    let values = use_async_value(params, reload, move |((key, at), reveal)| async move {
-        let before = version(&key, Some(revision), reveal).await?;
-        Ok(before.zip(version(&key, at, reveal).await?))
-    });
+    let values = use_loader(
+        move || params.get(),
+        move |((key, at), reveal)| async move {
+            let before = version(&key, Some(revision), reveal).await?;
+            Ok(before.zip(version(&key, at, reveal).await?))
+        },
+    );
+    // Only the latest version changes.
+    let reloads = move || {
+        params
+            .read()
+            .0
+            .1
+            .is_none()
+            .then(|| context.selected.read().reloads)
+    };
+    values.after_edits().reload_on(reloads);
+
     let reveal = move |_| context.set_reveal(Reveal::Revealed);
 
-    move || {
-        values.with(|values| match (&values.value, &values.failure) {
-            (Some(Some((before, after))), _) => {
-                view! { <ValueDiff before=before.clone() after=after.clone() label="Diff"/> }
-                    .into_any()
-            }
-            (Some(None), _) => view! {
-                <div class="masked-value">
-                    <p class="muted">"These versions are masked."</p>
-                    <button on:click=reveal>"Reveal changes"</button>
-                </div>
-            }
-            .into_any(),
-            (None, Some(failure)) => {
-                view! { <ErrorView failure=failure.clone() refresh=context.refresh latest=String::new()/> }
-                    .into_any()
-            }
-            (None, None) => view! { <Skeleton lines=3/> }.into_any(),
-        })
-    }
+    let diff = move |values: Arc<Option<(Version, Version)>>| match Arc::unwrap_or_clone(values) {
+        Some((before, after)) => view! { <ValueDiff before after label="Diff"/> }.into_any(),
+        None => view! {
+            <div class="masked-value">
+                <p class="muted">"These versions are masked."</p>
+                <button on:click=reveal>"Reveal changes"</button>
+            </div>
+        }
+        .into_any(),
+    };
+    view! { <Loaded loader=values lines=3 children=diff/> }
 }
 
 /// Diffs two values as the viewer shows them.

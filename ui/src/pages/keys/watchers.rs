@@ -5,9 +5,8 @@ use kvorum_ui_logic::pages::keys::watchers::Watchers;
 use leptos::prelude::*;
 
 use crate::api;
-use crate::async_value::use_async_value;
 use crate::auth::use_auth;
-use crate::polling::poll_while_mounted;
+use crate::loader::use_loader;
 
 const REFRESH_MS: u32 = 5000;
 
@@ -18,11 +17,11 @@ pub(super) fn WatchedBy(key: Vec<u8>) -> impl IntoView {
         return ().into_any();
     }
 
-    let refresh = RwSignal::new(0);
-    poll_while_mounted(refresh, REFRESH_MS);
-    let found = use_async_value(Memo::new(move |_| key.clone()), refresh, |key| async move {
-        Ok(Watchers::of(&key, &api::get(endpoints::ListWatches).await?))
-    });
+    let found = use_loader(
+        move || key.clone(),
+        |key| async move { Ok(Watchers::of(&key, &api::get(endpoints::ListWatches).await?)) },
+    )
+    .poll(REFRESH_MS);
     let row = |((client, range), count)| {
         let count = format::plural(count, "watcher", "watchers");
         view! { <li><span class="badge" data-level="neutral">{client}</span><code>{range}</code><span class="muted">{count}</span></li> }
@@ -30,21 +29,19 @@ pub(super) fn WatchedBy(key: Vec<u8>) -> impl IntoView {
     let rows = move || {
         Some(
             found
-                .get()
-                .value?
+                .get()?
                 .groups
+                .clone()
                 .into_iter()
                 .map(row)
                 .collect_view(),
         )
     };
-    let note = move || {
-        found.with(|found| match (&found.value, &found.failure) {
-            (Some(found), _) if !found.is_complete => "Not all watches were reported.",
-            (Some(found), _) if found.groups.is_empty() => "No client watches this key.",
-            (None, Some(_)) => "Failed to list the watches.",
-            _ => "",
-        })
+    let note = move || match (found.get(), found.status.failure.get()) {
+        (Some(found), _) if !found.is_complete => "Not all watches were reported.",
+        (Some(found), _) if found.groups.is_empty() => "No client watches this key.",
+        (None, Some(_)) => "Failed to list the watches.",
+        _ => "",
     };
 
     view! {

@@ -1,6 +1,7 @@
 //! Lease table and the confirmation for revoking a lease.
 
 use kvorum_admin_api::{LeaseId, LeaseReport, LeaseSummary};
+use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::ChangeFuture;
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use kvorum_ui_logic::pages::leases::lease_href;
@@ -9,14 +10,11 @@ use kvorum_ui_logic::pages::leases::lease_table::{
 };
 
 use crate::api;
-use crate::components::TablesFuture;
 
 /// Fetches the leases that expire soonest or, if `id` is not empty, the lease with that ID.
-pub(super) fn fetch(id: String) -> TablesFuture {
-    Box::pin(async move {
-        let report = api::leases(&id).await?;
-        Ok(vec![table(&report, !id.trim().is_empty())])
-    })
+pub(super) async fn fetch(id: String) -> Result<Vec<DataTable>, ApiError> {
+    let report = api::leases(&id).await?;
+    Ok(vec![table(&report, !id.trim().is_empty())])
 }
 
 fn table(report: &LeaseReport, is_search: bool) -> DataTable {

@@ -12,6 +12,7 @@ use leptos_router::hooks::use_navigate;
 
 use crate::auth::use_auth;
 use crate::components::{ConfirmContext, ConfirmDialog, DataTables, PageHeader};
+use crate::loader::use_loader;
 use crate::query::use_query;
 use crate::shortcuts::SEARCH_ID;
 
@@ -32,16 +33,13 @@ pub(crate) fn LeasesPage() -> impl IntoView {
         }
     });
     let id = Memo::new(move |_| parameter("id"));
-    let refresh = RwSignal::new(0);
+
     let confirm = ConfirmContext::provide();
 
     let body = move || {
         if selected.get() == LOCKS_HREF {
-            let params = Memo::new(|_| String::new());
-            view! {
-                <DataTables params fetch=lock_tables::fetch refresh_ms=LOCKS_REFRESH_MS refresh confirm filterable=true/>
-            }
-            .into_any()
+            let tables = use_loader(|| (), |()| lock_tables::fetch()).poll(LOCKS_REFRESH_MS);
+            view! { <DataTables tables confirm filterable=true/> }.into_any()
         } else {
             // A lease that was looked up is shown however its ID was written.
             let text = RwSignal::new(String::new());
@@ -52,9 +50,10 @@ pub(crate) fn LeasesPage() -> impl IntoView {
                     String::new()
                 }
             });
+            let tables = use_loader(move || id.get(), lease_table::fetch).poll(LEASES_REFRESH_MS);
             view! {
                 <div class="toolbar"><SearchBox id text/></div>
-                <DataTables params=id fetch=lease_table::fetch refresh_ms=LEASES_REFRESH_MS refresh confirm filter/>
+                <DataTables tables confirm filter/>
             }
             .into_any()
         }
@@ -67,7 +66,7 @@ pub(crate) fn LeasesPage() -> impl IntoView {
                 <p class="inline-notice"><span>"Leases and locks on keys that you may not read are hidden."</span></p>
             })}
             {body}
-            <ConfirmDialog confirm refresh/>
+            <ConfirmDialog confirm/>
         </div>
     }
     .into_any()

@@ -8,12 +8,12 @@ use kvorum_ui_logic::components::dialogs::confirm::ChangeFuture;
 use kvorum_ui_logic::pages::members::Guide;
 use kvorum_ui_logic::pages::members::actions::{confirm_action, confirm_restart, label};
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 
 use super::find_member;
 use crate::api;
 use crate::components::{ConfirmContext, Menu};
 use crate::live_context::use_live;
+use crate::submit::use_submit;
 
 /// Returns the actions that apply to a member with this role.
 const fn available_actions(role: MemberRole, is_arbiter: bool) -> &'static [MemberAction] {
@@ -69,6 +69,7 @@ pub(super) fn Actions(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
 
     let button = move |action: MemberAction| {
         let reason = Memo::new(move |_| blocker(action));
+        let request = use_submit();
         let on_click = move |_| {
             let confirmation = context.live.with_untracked(|live| {
                 confirm_action(live.overview.as_ref()?, id, action, send_action)
@@ -77,12 +78,12 @@ pub(super) fn Actions(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
                 return;
             };
 
-            spawn_local(async move {
+            request.send(async move {
                 if action == MemberAction::Remove && is_backup_member(&name).await {
                     confirmation.text += " This member takes the backups, so they stop until you choose another one.";
                 }
                 confirm.open(confirmation);
-            });
+Ok(()) });
         };
 
         view! {
@@ -157,11 +158,7 @@ fn RestartButton(
 }
 
 fn send_restart(request: RestartMemberRequest) -> ChangeFuture {
-    Box::pin(async move {
-        api::call(endpoints::RestartMember, &request)
-            .await
-            .map(drop)
-    })
+    api::change(endpoints::RestartMember, request)
 }
 
 async fn is_backup_member(name: &str) -> bool {

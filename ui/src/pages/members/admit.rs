@@ -3,38 +3,36 @@
 use kvorum_admin_api::endpoints;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_admin_api::members::AdmitHostRequest;
+use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use kvorum_ui_logic::text::bytes::shell_word;
 
 use crate::api;
-use crate::components::TablesFuture;
 
 const BARRED: &str = "This host's member was removed, so the host cannot join.";
 const DELAYED: &str = "This host's member was replaced too often, so its next join is delayed.";
 
 /// Returns a table of those hosts, if there are any.
-pub(super) fn fetch(_: String) -> TablesFuture {
-    Box::pin(async {
-        let barred = api::get(endpoints::ListMembers).await?.barred_hosts;
-        let checks = api::get(endpoints::ListHealthChecks).await?;
-        let delayed = checks.iter().filter(|check| {
-            check.name == CheckName::MemberReplaced
-                && check.severity == CheckSeverity::Warning
-                && !barred.contains(&check.subject)
-        });
+pub(super) async fn fetch() -> Result<Vec<DataTable>, ApiError> {
+    let barred = api::get(endpoints::ListMembers).await?.barred_hosts;
+    let checks = api::get(endpoints::ListHealthChecks).await?;
+    let delayed = checks.iter().filter(|check| {
+        check.name == CheckName::MemberReplaced
+            && check.severity == CheckSeverity::Warning
+            && !barred.contains(&check.subject)
+    });
 
-        let rows = barred.iter().map(|name| row(name, BARRED));
-        let table = DataTable {
-            title: "Hosts awaiting admission".to_owned(),
-            columns: &["Host", "Reason"],
-            rows: rows
-                .chain(delayed.map(|check| row(&check.subject, DELAYED)))
-                .collect(),
-            ..DataTable::default()
-        };
-        Ok(Vec::from_iter((!table.rows.is_empty()).then_some(table)))
-    })
+    let rows = barred.iter().map(|name| row(name, BARRED));
+    let table = DataTable {
+        title: "Hosts awaiting admission".to_owned(),
+        columns: &["Host", "Reason"],
+        rows: rows
+            .chain(delayed.map(|check| row(&check.subject, DELAYED)))
+            .collect(),
+        ..DataTable::default()
+    };
+    Ok(Vec::from_iter((!table.rows.is_empty()).then_some(table)))
 }
 
 fn row(name: &str, reason: &str) -> TableRow {
@@ -48,10 +46,7 @@ fn row(name: &str, reason: &str) -> TableRow {
             .to_owned(),
         "Admit",
         format!("kvorum member admit {}", shell_word(name.as_bytes())),
-        move || {
-            let request = request.clone();
-            async move { api::call(endpoints::AdmitHost, &request).await.map(drop) }
-        },
+        move || api::change(endpoints::AdmitHost, request.clone()),
     );
 
     TableRow {

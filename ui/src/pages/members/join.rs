@@ -10,14 +10,14 @@ use kvorum_settings::{ARBITERS, MEMBERS};
 use kvorum_ui_logic::pages::members::join::{declaration_lines, manual_commands, peer_addresses};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 
 use crate::api;
-use crate::async_value::use_async_value;
 use crate::components::{
-    CodeBlock, CommandLine, ErrorView, Field, FormError, Skeleton, SubmitButton, Timestamp,
+    CodeBlock, CommandLine, ErrorView, Field, FormError, Loaded, Skeleton, SubmitButton, Timestamp,
 };
 use crate::live_context::use_live;
+use crate::loader::{use_get, use_loader};
+use crate::submit::use_submit;
 
 /// Describes a new member's effect on the quorum.
 #[component]
@@ -36,20 +36,15 @@ pub(super) fn JoinSteps(#[prop(optional)] is_arbiter: bool) -> impl IntoView {
         return view! { <DeclaredSteps is_arbiter/> }.into_any();
     }
 
-    let refresh = RwSignal::new(0);
-    let state = use_async_value(Memo::new(|_| ()), refresh, |()| api::get(endpoints::GetCa));
-    (move || {
-        state.with(|state| match (&state.value, &state.failure) {
-            (Some(ca), _) if ca.cluster_ca.is_some() => {
-                view! { <JoinCommand is_arbiter/> }.into_any()
-            }
-            (Some(_), _) => view! { <ManualSteps is_arbiter/> }.into_any(),
-            (None, Some(failure)) => {
-                view! { <ErrorView failure=failure.clone() refresh latest=""/> }.into_any()
-            }
-            (None, None) => view! { <Skeleton lines=3/> }.into_any(),
-        })
-    })
+    let has_ca = use_loader(
+        || (),
+        |()| async { Ok(api::get(endpoints::GetCa).await?.cluster_ca.is_some()) },
+    );
+    view! {
+        <Loaded loader=has_ca lines=3 let:has_ca>
+            {if *has_ca { view! { <JoinCommand is_arbiter/> }.into_any() } else { view! { <ManualSteps is_arbiter/> }.into_any() }}
+        </Loaded>
+    }
     .into_any()
 }
 
@@ -85,24 +80,17 @@ fn use_members() -> Memo<Vec<MemberStatus>> {
 /// Shows the line of a declared cluster's configuration that lists another host.
 #[component]
 fn DeclaredSteps(is_arbiter: RwSignal<bool>) -> impl IntoView {
-    let refresh = RwSignal::new(0);
-    let state = use_async_value(Memo::new(|_| ()), refresh, |()| {
-        api::get(endpoints::ListSettings)
-    });
+    let settings = use_get(endpoints::ListSettings);
     let setting = move |name: &str| {
-        state.with(|state| {
-            let own = state.value.iter().flatten().find(|member| member.is_self)?;
-            own.report()?
-                .iter()
-                .find(|setting| setting.name == name)
-                .cloned()
-        })
+        let members = settings.get()?;
+        let own = members.iter().find(|member| member.is_self)?.report()?;
+        own.iter().find(|setting| setting.name == name).cloned()
     };
 
     let host = RwSignal::new(String::new());
     let lines = move || {
-        if let Some(failure) = state.with(|state| state.failure.clone()) {
-            return view! { <ErrorView failure refresh latest=""/> }.into_any();
+        if let Some(failure) = settings.status.failure.get() {
+            return view! { <ErrorView failure reload=settings.status.reload/> }.into_any();
         }
         let Some(members) = setting(MEMBERS) else {
             return view! { <Skeleton lines=1/> }.into_any();
@@ -143,20 +131,14 @@ fn DeclaredSteps(is_arbiter: RwSignal<bool>) -> impl IntoView {
 #[component]
 fn JoinCommand(is_arbiter: RwSignal<bool>) -> impl IntoView {
     let members = use_members();
-    let busy = RwSignal::new(false);
-    let failure = RwSignal::new(None);
+    let request = use_submit();
 
     // The token is a secret, so it is not stored outside this component.
     let created = RwSignal::new(None::<CreateJoinTokenResponse>);
     let (known_ids, joined_notice) = watch_for_new_member(members, created);
     let create = move |event: SubmitEvent| {
         event.prevent_default();
-        if busy.get_untracked() {
-            return;
-        }
 
-        busy.set(true);
-        failure.set(None);
         let ids =
             members.with_untracked(|members| members.iter().map(|member| member.id).collect());
         known_ids.set_value(ids);
@@ -166,19 +148,13 @@ fn JoinCommand(is_arbiter: RwSignal<bool>) -> impl IntoView {
         } else {
             JoinTokenRole::Voter
         };
-        spawn_local(async move {
-            let request = CreateJoinTokenRequest {
+        request.send(async move {
+            let token = CreateJoinTokenRequest {
                 role,
                 ..CreateJoinTokenRequest::default()
             };
-            let result = api::call(endpoints::CreateJoinToken, &request).await;
-
-            // No-op if the guide has been closed.
-            let _ = busy.try_set(false);
-            match result {
-                Ok(token) => drop(created.try_set(Some(token))),
-                Err(error) => drop(failure.try_set(Some(error))),
-            }
+            created.try_set(Some(api::call(endpoints::CreateJoinToken, &token).await?));
+            Ok(())
         });
     };
 
@@ -187,8 +163,8 @@ fn JoinCommand(is_arbiter: RwSignal<bool>) -> impl IntoView {
             view! {
                 <form class="form" on:submit=create>
                     <ArbiterChoice is_arbiter/>
-                    <FormError failure/>
-                    <div><SubmitButton label="Generate join command" busy/></div>
+                    <FormError failure=request.failure/>
+                    <div><SubmitButton label="Generate join command" busy=request.is_busy/></div>
                 </form>
             }
         })

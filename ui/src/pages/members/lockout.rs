@@ -7,9 +7,9 @@ use kvorum_ui_logic::text::bytes::shell_word;
 use leptos::prelude::*;
 
 use crate::api;
-use crate::async_value::use_async_value;
-use crate::components::{ConfirmContext, ErrorView, Skeleton};
+use crate::components::{ConfirmContext, Loaded};
 use crate::live_context::use_live;
+use crate::loader::use_loader;
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 /// Periods that can be reviewed, in days.
@@ -25,24 +25,12 @@ pub(super) fn LockoutSteps(id: MemberId, confirm: ConfirmContext) -> impl IntoVi
     let days = RwSignal::new(REVIEW_DAYS);
     // IDs of the items whose box differs from its default.
     let toggled = RwSignal::new(Vec::new());
-    let refresh = RwSignal::new(0);
-    let since = Memo::new(move |_| (id, now_ms.saturating_sub(u64::from(days.get()) * DAY_MS)));
-    let state = use_async_value(since, refresh, |(id, since_ms)| async move {
-        api::lockout_review(id, since_ms).await
-    });
+    let since_ms = move || now_ms.saturating_sub(u64::from(days.get()) * DAY_MS);
+    let review = use_loader(since_ms, move |since_ms| api::lockout_review(id, since_ms));
 
     let option = move |period: u32| {
         let label = format::plural(period.into(), "day", "days");
         view! { <option value=period selected={period == REVIEW_DAYS}>{label}</option> }
-    };
-    let content = move || {
-        state.with(|state| match (&state.value, &state.failure) {
-            (_, Some(failure)) => {
-                view! { <ErrorView failure=failure.clone() refresh latest=""/> }.into_any()
-            }
-            (Some(review), None) => review_view(review, toggled, confirm),
-            (None, None) => view! { <Skeleton lines=5/> }.into_any(),
-        })
     };
 
     view! {
@@ -56,7 +44,7 @@ pub(super) fn LockoutSteps(id: MemberId, confirm: ConfirmContext) -> impl IntoVi
                 {PERIODS.map(option).collect_view()}
             </select>
         </label>
-        {content}
+        <Loaded loader=review lines=5 let:review>{review_view(&review, toggled, confirm)}</Loaded>
     }
     .into_any()
 }
@@ -169,10 +157,7 @@ fn confirmation(review: &LockoutReview, toggled: &[String]) -> Confirmation {
     };
 
     let request = review.confirm(&rejected);
-    let run = move || {
-        let request = request.clone();
-        async move { api::call(endpoints::LockOut, &request).await.map(drop) }
-    };
+    let run = move || api::change(endpoints::LockOut, request.clone());
     let command = format!(
         "kvorum member remove {} --compromised{flags}",
         review.member_id

@@ -16,12 +16,10 @@ use kvorum_ui_logic::pages::members::{Guide, HREF};
 use leptos::prelude::*;
 
 use super::certificates::tokens;
-use crate::api;
 use crate::auth::use_auth;
 use crate::components::{ConfirmContext, ConfirmDialog, DataTables, Icon, PageHeader, Skeleton};
-use crate::last_response::{self, use_polled_value};
 use crate::live_context::use_live;
-use crate::polling::poll_while_mounted;
+use crate::loader::{use_get, use_loader};
 use crate::query::use_query;
 use crate::shortcuts::EscapeTarget;
 use card::MemberCard;
@@ -44,11 +42,16 @@ pub(crate) fn MembersPage() -> impl IntoView {
     close_on_esc(guide);
 
     let confirm = ConfirmContext::provide();
-    let refresh = RwSignal::new(0);
+
     let is_loaded = Memo::new(move |_| context.live.with(|live| live.overview.is_some()));
-    // The table is fetched again when a member joins or leaves.
-    let member_count = context.select(|overview| overview.members.len().to_string());
+    let member_count = context.select(|overview| overview.members.len());
     let is_declared = context.select(|overview| overview.identity.is_declared);
+    let barred = move || {
+        use_loader(|| (), |()| admit::fetch())
+            .poll(REFRESH_MS)
+            .reload_on(move || member_count.get())
+    };
+    let tokens = || use_loader(|| (), |()| tokens::fetch_for_members()).poll(REFRESH_MS);
     let open_guide = move || {
         guide
             .get()
@@ -66,14 +69,14 @@ pub(crate) fn MembersPage() -> impl IntoView {
             <Show when=move || is_loaded.get() fallback=|| view! { <Skeleton lines=9/> }>
                 {open_guide}
                 <Show when=move || is_root.get() && is_declared.get()>
-                    <DataTables params=member_count fetch=admit::fetch refresh_ms=REFRESH_MS refresh confirm/>
+                    <DataTables tables=barred() confirm/>
                 </Show>
-                <MemberList refresh confirm/>
+                <MemberList confirm/>
             </Show>
             <Show when=move || is_root.get() && guide.with(Option::is_none)>
-                <DataTables params=Memo::new(|_| String::new()) fetch=tokens::fetch_for_members refresh_ms=REFRESH_MS refresh confirm/>
+                <DataTables tables=tokens() confirm/>
             </Show>
-            <ConfirmDialog confirm refresh/>
+            <ConfirmDialog confirm/>
         </div>
     }
     .into_any()
@@ -137,12 +140,7 @@ fn GuideCard(guide: Guide, confirm: ConfirmContext) -> impl IntoView {
 
 /// Member cards and the cluster's fault tolerance.
 #[component]
-fn MemberList(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl IntoView {
-    poll_while_mounted(refresh, REFRESH_MS);
-    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| {
-        api::get(endpoints::ListProcesses)
-    });
-    let processes = last_response::response(state);
+fn MemberList(confirm: ConfirmContext) -> impl IntoView {
     let context = use_live();
 
     // Refetch when a member comes online, because its version and uptime may have changed.
@@ -154,13 +152,10 @@ fn MemberList(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl IntoView 
             names.collect::<Vec<_>>()
         })
     });
-    Effect::new(move |previous: Option<()>| {
-        // Memos are lazy: with `track` alone, this one would never be computed and never notify.
-        online.with(|_| ());
-        if previous.is_some() {
-            refresh.update(|count: &mut u32| *count += 1);
-        }
-    });
+    let processes = use_get(endpoints::ListProcesses)
+        .poll(REFRESH_MS)
+        .reload_on(move || online.get())
+        .last;
 
     let quorum = Memo::new(move |_| {
         context.live.with(|live| {

@@ -6,23 +6,18 @@ use kvorum_ui_logic::pages::metrics::slow_requests::{SlowRequestList, describe_s
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
-use crate::api;
 use crate::charts::history::HistoryContext;
 use crate::components::{PolledView, Timestamp};
-use crate::last_response::{self, use_polled_value};
-use crate::polling::poll_while_mounted;
+use crate::loader::{Loader, use_get};
 
 const REFRESH_MS: u32 = 10_000;
 
 #[component]
 pub(super) fn SlowRequests() -> impl IntoView {
-    let refresh = RwSignal::new(0);
-    poll_while_mounted(refresh, REFRESH_MS);
-    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| {
-        api::get(endpoints::ListSlowRequests)
-    });
-    let status = last_response::status(state);
-    let response = last_response::response(state);
+    let Loader {
+        last: response,
+        status,
+    } = use_get(endpoints::ListSlowRequests).poll(REFRESH_MS);
 
     // The memo re-renders the table only when it changes, which preserves the focus.
     let history: HistoryContext = expect_context();
@@ -37,7 +32,7 @@ pub(super) fn SlowRequests() -> impl IntoView {
     view! {
         <section class="card">
             <h2>"Slowest requests"</h2>
-            <PolledView status refresh lines=1>
+            <PolledView status lines=1>
                 {move || slow.with(table)}
             </PolledView>
         </section>

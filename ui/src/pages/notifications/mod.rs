@@ -3,7 +3,10 @@
 mod channel_form;
 
 use kvorum_admin_api::endpoints;
-use kvorum_admin_api::notifications::{ChannelStatus, DeliveryState, NotificationChannel};
+use kvorum_admin_api::notifications::{
+    ChannelRef, ChannelStatus, DeliveryState, NotificationChannel,
+};
+use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::components::dialogs::confirm::form::{Form, FormOutcome};
 use kvorum_ui_logic::components::form::sentence;
@@ -12,17 +15,15 @@ use leptos::prelude::*;
 
 use crate::api;
 use crate::components::result_view;
-use crate::components::{
-    ConfirmContext, ConfirmDialog, DataTables, PageHeader, PrimaryLink, TablesFuture,
-};
+use crate::components::{ConfirmContext, ConfirmDialog, DataTables, PageHeader, PrimaryLink};
+use crate::loader::use_loader;
 use channel_form::channel_form;
 
 const REFRESH_MS: u32 = 2000;
 
 #[component]
 pub(crate) fn NotificationsPage() -> impl IntoView {
-    let refresh = RwSignal::new(0);
-    let params = Memo::new(|_| String::new());
+    let tables = use_loader(|| (), |()| fetch()).poll(REFRESH_MS);
     let confirm = ConfirmContext::provide();
     confirm.open_on_query("add", || Some(channel_form(None).into()));
 
@@ -32,31 +33,29 @@ pub(crate) fn NotificationsPage() -> impl IntoView {
                 <a class="button" href="/events?kind=alert">"View alerts"</a>
                 <PrimaryLink label="Add channel" href="/notifications?add=1"/>
             </PageHeader>
-            <DataTables params fetch refresh_ms=REFRESH_MS refresh confirm filterable=true/>
+            <DataTables tables confirm filterable=true/>
             <p class="muted">
                 "A site that is completely down cannot notify you. To learn of that, send "
                 <a href="/manual/notifications#heartbeats" rel="external">"heartbeats"</a>
                 " to a monitor elsewhere, with the setting "<code>"health-ping-url"</code>"."
             </p>
-            <ConfirmDialog confirm refresh/>
+            <ConfirmDialog confirm/>
         </div>
     }
     .into_any()
 }
 
-fn fetch(_: String) -> TablesFuture {
-    Box::pin(async {
-        let response = api::get(endpoints::ListNotifications).await?;
-        let declared_in = &response.declared_in;
-        let channels = DataTable {
+async fn fetch() -> Result<Vec<DataTable>, ApiError> {
+    let response = api::get(endpoints::ListNotifications).await?;
+    let declared_in = &response.declared_in;
+    let channels = DataTable {
             title: "Channels".to_owned(),
             columns: &["Name", "Type", "Destination", "Status"],
             notes: declared_in.iter().map(|source| format!("Declared in {source}. Change them there.")).collect(),
             rows: response.channels.iter().map(|status| channel_row(status, declared_in.is_some())).collect(),
             empty: "No channels. Add a webhook, Slack, ntfy or email channel to learn about problems before they cause an outage.".to_owned(),
         };
-        Ok(vec![channels])
-    })
+    Ok(vec![channels])
 }
 
 fn channel_row(status: &ChannelStatus, is_declared: bool) -> TableRow {
@@ -111,7 +110,7 @@ fn test_form(channel: &NotificationChannel) -> Form {
     let send = move |_| {
         let name = name.clone();
         async move {
-            api::test_channel(name).await?;
+            api::change(endpoints::TestChannel, ChannelRef { name }).await?;
             Ok(FormOutcome::view(
                 "Test notification sent",
                 result_view(|| {
@@ -142,9 +141,6 @@ fn delete_confirmation(channel: &NotificationChannel) -> Confirmation {
         "The channel, its credentials and its queued notifications are deleted.".to_owned(),
         "Delete channel",
         command("remove", &name),
-        move || {
-            let name = name.clone();
-            async move { api::remove_channel(name).await.map(drop) }
-        },
+        move || api::change(endpoints::RemoveChannel, ChannelRef { name: name.clone() }),
     )
 }

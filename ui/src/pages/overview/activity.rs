@@ -16,7 +16,7 @@ use crate::api;
 use crate::auth::use_auth;
 use crate::charts::history::HistoryContext;
 use crate::components::{RelativeTime, Skeleton, author_badge};
-use crate::last_response::{self, use_polled_value};
+use crate::loader::{Loader, use_loader};
 use crate::pages::keys::{Watched, fetch_changes, follow_changes};
 
 const CHANGES_SHOWN: usize = 5;
@@ -29,31 +29,32 @@ const EVENTS_FETCHED: u16 = 100;
 /// The events are refreshed with the charts. The changes are those of the keys that the user may read.
 #[component]
 pub(super) fn Activity() -> impl IntoView {
-    let refresh = expect_context::<HistoryContext>().refresh;
     view! {
         {use_auth().readable().has_any_under(b"").then(recent_changes)}
-        {events(refresh)}
+        {events()}
     }
 }
 
 fn recent_changes() -> AnyView {
-    let refresh = RwSignal::new(0);
     let known = StoredValue::new(None);
-    let state = use_polled_value(Memo::new(|_| ()), refresh, move |()| async move {
-        let list = fetch_highlights(known.try_get_value().flatten()).await?;
-        // No-op if the component has been unmounted.
-        let _ = known.try_set_value(Some(list.clone()));
-        Ok(list)
-    });
-    let response = last_response::response(state);
+    let state = use_loader(
+        || (),
+        move |()| async move {
+            let list = fetch_highlights(known.try_get_value().flatten()).await?;
+            // No-op if the component has been unmounted.
+            let _ = known.try_set_value(Some(list.clone()));
+            Ok(list)
+        },
+    );
+    let response = state.last;
     let watched = Memo::new(move |_| {
-        (!state.with(|state| state.loading)).then(|| Watched {
+        (!state.status.is_loading.get()).then(|| Watched {
             prefix: Vec::new(),
             is_shallow: false,
             revision: response.get().map(|list| list.revision),
         })
     });
-    follow_changes(watched, refresh, CHANGES_INTERVAL_MS);
+    follow_changes(watched, state.status.reload, CHANGES_INTERVAL_MS);
 
     let entries = Memo::new(move |_| response.get().unwrap_or_default().entries.clone());
     let constant = Memo::new(move |_| describe_constant(&*response.get()?, b""));
@@ -106,16 +107,23 @@ fn change_row(entry: &ChangeEntry) -> AnyView {
     .into_any()
 }
 
-pub(super) fn events(refresh: RwSignal<u32>) -> AnyView {
-    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| async {
-        let query = EventsQuery {
-            except: Some(EventKind::Audit),
-            limit: Some(EVENTS_FETCHED),
-            ..EventsQuery::default()
-        };
-        api::call(endpoints::ListEvents, &query).await
-    });
-    let response = last_response::response(state);
+pub(super) fn events() -> AnyView {
+    let history: HistoryContext = expect_context();
+    let state = use_loader(
+        || (),
+        |()| async {
+            let query = EventsQuery {
+                except: Some(EventKind::Audit),
+                limit: Some(EVENTS_FETCHED),
+                ..EventsQuery::default()
+            };
+            api::call(endpoints::ListEvents, &query).await
+        },
+    );
+    let Loader {
+        last: response,
+        status,
+    } = state.reload_with(history.status);
     let events = Memo::new(move |_| {
         // One form or command can change many settings, which would fill the list.
         let list = response.get().unwrap_or_default();
@@ -149,10 +157,8 @@ pub(super) fn events(refresh: RwSignal<u32>) -> AnyView {
     };
 
     // The response waits for slow members, so an empty list must not be the only sign that it is pending.
-    let status = last_response::status(state);
-    let history: HistoryContext = expect_context();
     let placeholder = move || {
-        let text = match (response.with(Option::is_some), status.get().failure) {
+        let text = match (response.with(Option::is_some), status.failure.get()) {
             (false, None) => return view! { <Skeleton lines=3/> }.into_any(),
             (false, Some(failure)) => sentence(&failure.message),
             (true, _) => format!("No events{}.", history.recorded_since()),

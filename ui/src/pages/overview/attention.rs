@@ -4,12 +4,10 @@ use kvorum_admin_api::health::{
     CheckName, CheckRemedy, CheckSeverity, HealthCheck, needing_attention,
 };
 use kvorum_admin_api::{Overview, format, space};
-use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::icons::IconName;
 use kvorum_ui_logic::page_list;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 
 use crate::api;
 use crate::auth::use_auth;
@@ -17,6 +15,7 @@ use crate::components::{
     ConfirmContext, ConfirmDialog, Dialog, FormError, Icon, RelativeTime, with_code,
 };
 use crate::live_context::use_live;
+use crate::submit::{Submit, use_submit};
 
 /// State that the banner, the dialog and its items share.
 #[derive(Clone, Copy)]
@@ -24,7 +23,7 @@ pub(super) struct Attention {
     is_open: RwSignal<bool>,
     checks: Memo<Vec<HealthCheck>>,
     confirm: ConfirmContext,
-    failure: RwSignal<Option<ApiError>>,
+    dismissal: Submit,
     is_root: Memo<bool>,
 }
 
@@ -34,7 +33,7 @@ impl Attention {
             is_open: RwSignal::new(false),
             checks: use_live().select(shown_checks),
             confirm: ConfirmContext::provide(),
-            failure: RwSignal::new(None),
+            dismissal: use_submit(),
             is_root: use_auth().is_root(),
         }
     }
@@ -62,10 +61,8 @@ impl Attention {
     }
 
     fn set_dismissed(self, name: CheckName, is_dismissed: bool) {
-        spawn_local(async move {
-            let result = api::dismiss_advice(name, is_dismissed).await;
-            let _ = self.failure.try_set(result.err());
-        });
+        self.dismissal
+            .send(async move { api::dismiss_advice(name, is_dismissed).await.map(drop) });
     }
 }
 
@@ -187,10 +184,10 @@ pub(super) fn AttentionDialog(state: Attention) -> impl IntoView {
                 {move || active.with(Vec::is_empty).then(|| view! { <p class="attention-note muted">"Nothing needs attention."</p> })}
                 <UnknownNote checks=state.checks/>
                 {dismissed_line}
-                <FormError failure=state.failure/>
+                <FormError failure=state.dismissal.failure/>
             </section>
         </Dialog>
-        <ConfirmDialog confirm=state.confirm refresh=RwSignal::new(0)/>
+        <ConfirmDialog confirm=state.confirm/>
     }
 }
 

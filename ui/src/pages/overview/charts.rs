@@ -33,7 +33,7 @@ pub(super) fn Charts() -> impl IntoView {
     let is_idle = use_auth().is_idle().get_untracked();
     let feeds = move || {
         if is_idle {
-            events(history.refresh)
+            events()
         } else {
             view! { <NextSteps/><Activity/> }.into_any()
         }

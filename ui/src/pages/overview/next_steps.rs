@@ -4,11 +4,9 @@ use kvorum_admin_api::applications::SetupProgress;
 use kvorum_admin_api::endpoints;
 use leptos::prelude::*;
 
-use crate::api;
 use crate::auth::use_auth;
-use crate::last_response::{self, use_polled_value};
 use crate::live_context::use_live;
-use crate::polling::poll_while_mounted;
+use crate::loader::use_get;
 
 const REFRESH_MS: u32 = 10_000;
 
@@ -29,12 +27,7 @@ pub(super) fn NextSteps() -> impl IntoView {
 }
 
 fn polled_card() -> AnyView {
-    let refresh = RwSignal::new(0);
-    poll_while_mounted(refresh, REFRESH_MS);
-    let state = use_polled_value(Memo::new(|_| String::new()), refresh, |_| {
-        api::get(endpoints::GetSetupProgress)
-    });
-    let response = last_response::response(state);
+    let response = use_get(endpoints::GetSetupProgress).poll(REFRESH_MS).last;
     let progress = Memo::new(move |_| response.get().map(|progress| *progress));
     (move || progress.get().and_then(card)).into_any()
 }

@@ -13,7 +13,6 @@ use leptos_router::hooks::use_location;
 use crate::auth::use_auth;
 use crate::charts::history::HistoryContext;
 use crate::components::{LeaderTerms, Tile, sparkline};
-use crate::last_response;
 use crate::leader_changes::LeaderChanges;
 use crate::live_context::use_live;
 
@@ -24,7 +23,7 @@ pub(super) fn Tiles() -> impl IntoView {
     let search = use_location().search;
     let link = move |page: &'static str| Signal::derive(move || keep_span(page, &search.get()));
 
-    let changes = last_response::response(expect_context::<LeaderChanges>().state);
+    let changes = expect_context::<LeaderChanges>().0.last;
     let range = Memo::new(move |_| {
         let latest = history.current();
         latest.as_deref().map(RangeSummary::new).unwrap_or_default()

@@ -1,19 +1,17 @@
 //! Fetches the table of all members' effective settings.
 
 use kvorum_admin_api::endpoints;
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::tables::data_tables::DataTable;
 use kvorum_ui_logic::pages::settings::effective::table;
 
 use crate::api;
-use crate::components::TablesFuture;
 
-/// Fetches the settings. `params` holds the filter and the search text, separated by a newline.
-pub(super) fn fetch(params: String) -> TablesFuture {
-    Box::pin(async move {
-        let (only, text) = params.split_once('\n').unwrap_or_default();
-        Ok(vec![table(
-            &api::get(endpoints::ListSettings).await?,
-            only,
-            text,
-        )])
-    })
+/// Fetches the settings that the filter `only` selects and that contain `text`.
+pub(super) async fn fetch(only: String, text: String) -> Result<Vec<DataTable>, ApiError> {
+    Ok(vec![table(
+        &api::get(endpoints::ListSettings).await?,
+        &only,
+        &text,
+    )])
 }

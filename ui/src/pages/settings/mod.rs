@@ -4,18 +4,16 @@ mod cluster;
 mod effective;
 
 use kvorum_admin_api::endpoints;
-use kvorum_admin_api::settings::SettingChanges;
 use kvorum_settings::cluster_setting;
-use kvorum_ui_logic::components::dialogs::confirm::ChangeFuture;
 use kvorum_ui_logic::pages::settings::edit;
 use kvorum_ui_logic::pages::settings::effective::{DIFFERENT, SET};
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 
 use crate::api;
 use crate::components::{
     ConfirmContext, ConfirmDialog, DataTables, FilterBox, PageHeader, QueryTabs, fixed_options,
 };
+use crate::loader::{use_edits, use_loader};
 use crate::query::use_query;
 
 const CLUSTER_HREF: &str = "/settings";
@@ -31,62 +29,55 @@ pub(crate) fn SettingsPage() -> impl IntoView {
         None => CLUSTER_HREF,
     });
 
-    let refresh = RwSignal::new(0);
     let confirm = ConfirmContext::provide();
-    open_editor_on_query(confirm, refresh);
+    open_editor_on_query(confirm);
 
     let body = move || {
         if selected.get() == MEMBERS_HREF {
-            return view! { <EffectiveSettings refresh confirm/> }.into_any();
+            return view! { <EffectiveSettings confirm/> }.into_any();
         }
 
-        let params = Memo::new(|_| String::new());
-        view! { <DataTables params fetch=cluster::fetch refresh_ms=REFRESH_MS refresh confirm/> }
-            .into_any()
+        let tables = use_loader(|| (), |()| cluster::fetch()).poll(REFRESH_MS);
+        view! { <DataTables tables confirm/> }.into_any()
     };
     view! {
         <div class="page settings">
             <PageHeader view=selected help="Cluster settings apply to all members without a restart. A member's own flag or file takes precedence."/>
             {body}
-            <ConfirmDialog confirm refresh/>
+            <ConfirmDialog confirm/>
         </div>
     }
     .into_any()
 }
 
 /// Opens the form for `?edit=NAME` with the current value of that setting.
-fn open_editor_on_query(confirm: ConfirmContext, refresh: RwSignal<u32>) {
+fn open_editor_on_query(confirm: ConfirmContext) {
     let query = use_query();
-    let is_requested = Memo::new(move |_| query.with(|query| query.get("edit")).is_some());
-    let config = RwSignal::new(None);
-    Effect::new(move || {
-        config.set(None);
-        if !is_requested.get() {
-            return;
+    let edits = use_edits();
+    let is_requested = move || query.read().get("edit").is_some();
+    let config = use_loader(is_requested, move |is_requested| async move {
+        if !is_requested {
+            return Ok(None);
         }
 
-        spawn_local(async move {
-            match api::get(endpoints::GetConfig).await {
-                Ok(current) => _ = config.try_set(Some(current)),
-                // The table requests the same URL and shows the error.
-                Err(_) => _ = refresh.try_update(|count| *count += 1),
-            }
-        });
+        // The table requests the same URL, and shows the error.
+        let config = api::get(endpoints::GetConfig).await;
+        config.map(Some).inspect_err(|_| edits.notify())
     });
 
     confirm.open_on_query("edit", move || {
         let definition = cluster_setting(&query.with(|query| query.get("edit"))?)?;
-        config.with(|config| Some(edit::one(config.as_ref()?, definition, send_changes).into()))
+        let config = config.current()?;
+        Some(edit::one((*config).as_ref()?, definition, api::configure).into())
     });
 }
 
 #[component]
-fn EffectiveSettings(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl IntoView {
+fn EffectiveSettings(confirm: ConfirmContext) -> impl IntoView {
     let query = use_query();
-    let params = Memo::new(move |_| {
-        let get = |name: &str| query.with(|query| query.get(name)).unwrap_or_default();
-        format!("{}\n{}", get("only"), get("find"))
-    });
+    let get = move |name| query.read().get(name).unwrap_or_default();
+    let params = move || (get("only"), get("find"));
+    let tables = use_loader(params, |(only, text)| effective::fetch(only, text)).poll(REFRESH_MS);
     let options = [("", "All"), (SET, "Configured"), (DIFFERENT, "Mismatched")];
     let filter = RwSignal::new(String::new());
 
@@ -95,12 +86,7 @@ fn EffectiveSettings(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl In
             <FilterBox filter parameter="find" hint="name, description or value"/>
             <QueryTabs label="Settings" parameter="only" options=fixed_options(&options)/>
         </div>
-        <DataTables params fetch=effective::fetch refresh_ms=REFRESH_MS refresh confirm/>
+        <DataTables tables confirm/>
     }
     .into_any()
-}
-
-/// Sends changed settings to the server.
-fn send_changes(changes: SettingChanges) -> ChangeFuture {
-    Box::pin(async move { api::update_cluster_config(changes).await.map(drop) })
 }

@@ -13,9 +13,8 @@ use crate::api;
 use crate::charts::history::HistoryContext;
 use crate::components::SlownessNotice;
 use crate::components::{PolledView, UsageBar, status_text};
-use crate::last_response::{self, PolledValue, use_polled_value};
 use crate::live_context::use_live;
-use crate::polling::poll_while_mounted;
+use crate::loader::{Loader, use_get, use_loader};
 
 const REFRESH_MS: u32 = 10_000;
 /// The writes of a day change slowly.
@@ -24,44 +23,32 @@ const DAY_REFRESH_MS: u32 = 60_000;
 /// The members' reports about their disks.
 #[derive(Clone, Copy)]
 pub(super) struct Disks {
-    pub(super) state: PolledValue<Vec<MemberReport<DiskReport>>>,
-    refresh: RwSignal<u32>,
+    reports: Loader<Vec<MemberReport<DiskReport>>>,
     /// Metrics of the last day.
-    day: PolledValue<HistoryResponse>,
+    day: Loader<HistoryResponse>,
 }
 
 impl Disks {
     /// Polls while the current component is mounted.
     pub(super) fn poll() -> Self {
-        let refresh = RwSignal::new(0);
-        poll_while_mounted(refresh, REFRESH_MS);
-        let state = use_polled_value(Memo::new(|_| ()), refresh, |()| {
-            api::get(endpoints::ListDisks)
-        });
-
-        let refresh_day = RwSignal::new(0);
-        poll_while_mounted(refresh_day, DAY_REFRESH_MS);
-        let day = use_polled_value(Memo::new(|_| ()), refresh_day, |()| {
-            api::metrics_history(&[Series::Disk], DAY_S, None, 0)
-        });
+        let day = use_loader(
+            || (),
+            |()| api::metrics_history(&[Series::Disk], DAY_S, None, 0),
+        );
         Self {
-            state,
-            refresh,
-            day,
+            reports: use_get(endpoints::ListDisks).poll(REFRESH_MS),
+            day: day.poll(DAY_REFRESH_MS),
         }
     }
 }
 
 #[component]
 pub(super) fn MemberDisks(disks: Disks) -> impl IntoView {
-    let Disks {
-        state,
-        refresh,
-        day,
-    } = disks;
-    let day = last_response::response(day);
-    let status = last_response::status(state);
-    let response = last_response::response(state);
+    let Loader {
+        last: response,
+        status,
+    } = disks.reports;
+    let day = disks.day.last;
 
     let stalled = use_live().select(|overview| {
         let is_stalled =
@@ -101,7 +88,7 @@ pub(super) fn MemberDisks(disks: Disks) -> impl IntoView {
     };
 
     view! {
-        <PolledView status refresh lines=5>
+        <PolledView status lines=5>
             {move || verdict.get().map(verdict_view)}
             <SlownessNotice/>
             <section class="card listing disks" aria-label="Disk usage by member">

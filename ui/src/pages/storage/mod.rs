@@ -17,6 +17,7 @@ use crate::components::{
     SpanTabs, UsageBar,
 };
 use crate::live_context::use_live;
+use crate::loader::use_loader;
 use crate::time_zone;
 use members::{Disks, MemberDisks, ratio};
 use prefixes::Prefixes;
@@ -58,24 +59,14 @@ pub(crate) fn StoragePage() -> impl IntoView {
             Some((overview.now.store, space::describe_quota(overview)))
         })
     });
-    // The alarms are fetched again after a change, and when an alarm is raised or cleared.
-    let changed = RwSignal::new(0);
-    let params = Memo::new(move |_| {
-        let alarms = live.with(|live| {
-            live.overview
-                .as_ref()
-                .map_or(0, |overview| overview.alarms.len())
-        });
-        format!("{alarms} {}", changed.get())
-    });
+    let alarm_count = use_live().select(|overview| overview.alarms.len());
     let alarms = is_root.then(|| {
-        view! { <DataTables params fetch=tables::fetch refresh_ms=REFRESH_MS refresh=RwSignal::new(0) confirm/> }
+        let tables = use_loader(|| (), |()| tables::fetch()).poll(REFRESH_MS);
+        view! { <DataTables tables=tables.reload_on(move || alarm_count.get()) confirm/> }
     });
 
     // Usage by prefix reveals key names.
-    let usage = auth
-        .can_read_all()
-        .then(|| view! { <Prefixes refresh=changed/> });
+    let usage = auth.can_read_all().then(|| view! { <Prefixes/> });
 
     view! {
         <div class="page storage">
@@ -87,7 +78,7 @@ pub(crate) fn StoragePage() -> impl IntoView {
             {move || store.get().map(quota)}
             {alarms}
             {usage}
-            <ConfirmDialog confirm refresh=changed/>
+            <ConfirmDialog confirm/>
         </div>
     }
     .into_any()

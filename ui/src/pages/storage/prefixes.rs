@@ -9,13 +9,13 @@ use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
 use crate::api;
-use crate::async_value::use_async_value;
-use crate::components::{Breadcrumbs, ErrorView, Icon, RelativeTime, Skeleton};
+use crate::components::{Breadcrumbs, Icon, Loaded, RelativeTime};
 use crate::live_context::use_live;
+use crate::loader::use_loader;
 use crate::query::use_query;
 
 #[component]
-pub(super) fn Prefixes(refresh: RwSignal<u32>) -> impl IntoView {
+pub(super) fn Prefixes() -> impl IntoView {
     let query = use_query();
     let location = use_location();
     let path = location.pathname;
@@ -38,25 +38,30 @@ pub(super) fn Prefixes(refresh: RwSignal<u32>) -> impl IntoView {
         alarms: overview.alarms.len(),
     });
     let measured = RwSignal::new(None::<Measurement>);
-    let usage = use_async_value(prefix, refresh, move |prefix| async move {
-        let (store, started_ms) = (store.try_get_untracked().unwrap_or_default(), api::now_ms());
-        let usage = api::prefix_usage(&prefix).await;
-        let ended_ms = api::now_ms();
-        let _ = measured.try_set(Some(Measurement {
-            store,
-            started_ms,
-            ended_ms,
-        }));
-        Ok((prefix, usage?))
-    });
+    let usage = use_loader(
+        move || prefix.get(),
+        move |prefix| async move {
+            let (store, started_ms) =
+                (store.try_get_untracked().unwrap_or_default(), api::now_ms());
+            let usage = api::prefix_usage(&prefix).await;
+            let ended_ms = api::now_ms();
+            let _ = measured.try_set(Some(Measurement {
+                store,
+                started_ms,
+                ended_ms,
+            }));
+            Ok((prefix, usage?))
+        },
+    );
 
-    let reload = move || refresh.update(|count| *count = count.wrapping_add(1));
+    let status = usage.after_edits().status;
+    let reload = move || status.reload.run(());
     Effect::new(move || {
         let (store, now_ms) = (store.get(), live.clock_ms.get());
         let is_due = measured
             .get_untracked()
             .is_some_and(|measured| measured.is_due(store, now_ms));
-        if is_due && !usage.with_untracked(|usage| usage.loading) {
+        if is_due && !status.is_loading.get_untracked() {
             reload();
         }
     });
@@ -67,27 +72,6 @@ pub(super) fn Prefixes(refresh: RwSignal<u32>) -> impl IntoView {
             .get()
             .filter(|measured| measured.store != store.get())?;
         Some(view! { "Measured "<RelativeTime unix_ms=outdated.started_ms.cast_signed()/> })
-    };
-    let is_other_prefix = move || {
-        usage.with(|usage| {
-            usage
-                .value
-                .as_ref()
-                .is_some_and(|(shown, _)| *shown != prefix.get())
-        })
-    };
-
-    // Memoized, so that a request in flight does not redraw the tables.
-    let shown =
-        Memo::new(move |_| usage.with(|usage| (usage.value.clone(), usage.failure.clone())));
-    let body = move || {
-        shown.with(|(usage, failure)| match (usage, failure) {
-            (Some((prefix, usage)), _) => table(usage, prefix, &link),
-            (None, Some(failure)) => {
-                view! { <ErrorView failure=failure.clone() refresh latest=""/> }.into_any()
-            }
-            (None, None) => view! { <Skeleton lines=5/> }.into_any(),
-        })
     };
 
     view! {
@@ -100,7 +84,9 @@ pub(super) fn Prefixes(refresh: RwSignal<u32>) -> impl IntoView {
                 <button on:click=move |_| reload()>"Refresh"</button>
             </header>
             <Breadcrumbs links=crumbs/>
-            <div class:stale=is_other_prefix>{body}</div>
+            <div class:stale=status.is_outdated>
+                <Loaded loader=usage lines=5 let:usage>{table(&usage.1, &usage.0, &link)}</Loaded>
+            </div>
         </section>
     }
     .into_any()

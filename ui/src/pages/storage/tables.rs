@@ -6,25 +6,23 @@ use kvorum_ui_logic::components::dialogs::confirm::form::{
     Form, FormField, FormOutcome, FormValues,
 };
 use kvorum_ui_logic::components::dialogs::confirm::{ChangeFuture, Confirmation};
+use kvorum_ui_logic::components::tables::data_tables::DataTable;
 use kvorum_ui_logic::pages::storage::tables::{NO_SPACE, alarms};
 
 use crate::api;
-use crate::components::TablesFuture;
 
 /// Default number of revisions that a compaction retains.
 const KEEP_DEFAULT: u64 = 1000;
 
 /// Fetches the table of alarms, if there are any.
-pub(super) fn fetch(_: String) -> TablesFuture {
-    Box::pin(async move {
-        let overview = api::get(endpoints::GetOverview).await?;
-        if overview.alarms.is_empty() {
-            return Ok(Vec::new());
-        }
+pub(super) async fn fetch() -> Result<Vec<DataTable>, ApiError> {
+    let overview = api::get(endpoints::GetOverview).await?;
+    if overview.alarms.is_empty() {
+        return Ok(Vec::new());
+    }
 
-        let disks = api::get(endpoints::ListDisks).await?;
-        Ok(vec![alarms(&overview, &disks, send_clear)])
-    })
+    let disks = api::get(endpoints::ListDisks).await?;
+    Ok(vec![alarms(&overview, &disks, send_clear)])
 }
 
 fn send_clear(alarm: Alarm) -> ChangeFuture {

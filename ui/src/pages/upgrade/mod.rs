@@ -7,7 +7,7 @@ use std::sync::Arc;
 use kvorum_admin_api::upgrade::{
     BinaryState, RollingUpgrade, UpgradeError, UpgradeMember, UpgradeOutcome, UpgradePlan,
 };
-use kvorum_admin_api::{MemberRole, endpoints, format};
+use kvorum_admin_api::{Empty, MemberRole, endpoints, format};
 use kvorum_settings::BACKUP_TARGET;
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
@@ -16,7 +16,6 @@ use kvorum_ui_logic::components::dialogs::confirm::form::{
 };
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
-use kvorum_ui_logic::sort::sort_by;
 use leptos::prelude::*;
 
 use self::progress::{Phase, Progress};
@@ -25,9 +24,8 @@ use crate::auth::use_auth;
 use crate::components::{
     ConfirmContext, ConfirmDialog, PageHeader, PolledView, table_card, with_code,
 };
-use crate::last_response::{self, use_polled_value};
 use crate::live_context::use_live;
-use crate::polling::poll_while_mounted;
+use crate::loader::{Loader, use_loader};
 
 const REFRESH_MS: u32 = 2000;
 const BACK_UP: &str = "back-up";
@@ -52,18 +50,14 @@ async fn fetch_status() -> Result<Status, ApiError> {
 
 #[component]
 pub(crate) fn UpgradePage() -> impl IntoView {
-    let refresh = RwSignal::new(0);
-    poll_while_mounted(refresh, REFRESH_MS);
-    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| fetch_status());
-    let status = last_response::status(state);
-    let cluster = last_response::response(state);
     let confirm = ConfirmContext::provide();
-
     let progress = Progress::default();
-    Effect::new(move || {
-        progress.messages.track();
-        refresh.update(|count| *count = count.wrapping_add(1));
-    });
+    let Loader {
+        last: cluster,
+        status,
+    } = use_loader(|| (), |()| fetch_status())
+        .poll(REFRESH_MS)
+        .reload_on(move || progress.messages.read().len());
 
     let table = Signal::derive(move || cluster.get().map(|cluster| members_table(&cluster.plan)));
     let blocker = Memo::new(move |_| {
@@ -81,12 +75,12 @@ pub(crate) fn UpgradePage() -> impl IntoView {
                 {upgrade_button(cluster, progress, confirm)}
             </PageHeader>
             {progress_card(progress)}
-            <PolledView status refresh lines=6>
+            <PolledView status lines=6>
                 {notice}
                 {table_card(table, false, confirm)}
                 {feature_level_card(progress, confirm)}
             </PolledView>
-            <ConfirmDialog confirm refresh/>
+            <ConfirmDialog confirm/>
         </div>
     }
     .into_any()
@@ -207,7 +201,7 @@ fn members_table(plan: &UpgradePlan) -> DataTable {
 
     // By name, so that the rows stay in place while the restart order changes.
     let mut members: Vec<_> = plan.members.iter().collect();
-    sort_by(&mut members, |a, b| a.name.cmp(&b.name));
+    members.sort_by(|a, b| a.name.cmp(&b.name));
     DataTable {
         title: "Members".to_owned(),
         columns: &["Member", "Role", "Running", "Installed", "Status"],
@@ -325,7 +319,7 @@ fn feature_level_card(progress: Progress, confirm: ConfirmContext) -> AnyView {
                 .to_owned(),
             "Finalize",
             "sudo kvorum upgrade finalize".to_owned(),
-            || async { api::upgrade::finalize().await.map(drop) },
+            || api::change(endpoints::FinalizeUpgrade, Empty {}),
         ));
     };
     let button = move || {

@@ -1,6 +1,8 @@
 //! Access check: whether a user can read or write a key or prefix, and which role grants it.
 
 use kvorum_admin_api::{UsersResponse, endpoints};
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::tables::data_tables::DataTable;
 use kvorum_ui_logic::pages::users::access::describe;
 use kvorum_ui_logic::pages::users::url::{AccessCheck, ROLES_HREF};
 use leptos::ev::SubmitEvent;
@@ -9,7 +11,8 @@ use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
 use crate::api;
-use crate::components::{ConfirmContext, DataTables, Field, TablesFuture};
+use crate::components::{ConfirmContext, DataTables, Field};
+use crate::loader::use_loader;
 use crate::query::use_query;
 
 const REFRESH_MS: u32 = 60_000;
@@ -18,16 +21,16 @@ const REFRESH_MS: u32 = 60_000;
 #[component]
 pub(super) fn AccessCard(
     store: Memo<Option<UsersResponse>>,
-    refresh: RwSignal<u32>,
+
     confirm: ConfirmContext,
 ) -> impl IntoView {
     let url = use_query();
     let check = Memo::new(move |_| url.with(|url| AccessCheck::parse(|name| url.get(name))));
-    let query = Memo::new(move |_| check.get().map(|check| check.query()).unwrap_or_default());
     let has_check = Memo::new(move |_| check.with(Option::is_some));
     let result = move || {
         has_check.get().then(|| {
-            view! { <DataTables params=query fetch=fetch_access refresh_ms=REFRESH_MS refresh confirm/> }
+            let tables = use_loader(move || check.get(), fetch_access).poll(REFRESH_MS);
+            view! { <DataTables tables confirm/> }
         })
     };
 
@@ -107,10 +110,10 @@ fn CheckForm(
     .into_any()
 }
 
-fn fetch_access(query: String) -> TablesFuture {
-    Box::pin(async move {
-        Ok(vec![describe(
-            &api::get_filtered(endpoints::ExplainAccess, &query).await?,
-        )])
-    })
+async fn fetch_access(check: Option<AccessCheck>) -> Result<Vec<DataTable>, ApiError> {
+    let Some(check) = check else {
+        return Ok(Vec::new());
+    };
+    let access = api::call(endpoints::ExplainAccess, &check.request()).await?;
+    Ok(vec![describe(&access)])
 }

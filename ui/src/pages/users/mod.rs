@@ -4,6 +4,8 @@ mod access;
 mod passwords;
 mod tables;
 
+use std::sync::Arc;
+
 use kvorum_admin_api::applications::ReissueCredentialsRequest;
 use kvorum_admin_api::{Empty, Endpoint as _, UserChange, UsersResponse, endpoints};
 use kvorum_ui_logic::api::ApiError;
@@ -16,12 +18,12 @@ use kvorum_ui_logic::pages::users::{forms, new_user};
 use leptos::prelude::*;
 
 use crate::api;
-use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{
     ConfirmContext, ConfirmDialog, DataTables, FilterBox, PageHeader, PrimaryLink, QueryTabs,
     fixed_options,
 };
+use crate::loader::{use_get, use_loader};
 use crate::pages::applications::credentials;
 use crate::query::use_query;
 use crate::shortcuts::EscapeTarget;
@@ -67,13 +69,11 @@ pub(crate) fn UsersPage() -> impl IntoView {
             _ => Section::Everyone,
         }
     });
-    let refresh = RwSignal::new(0);
+
     close_on_esc(section);
 
-    let names = use_async_value(Memo::new(|_| ()), refresh, |()| {
-        api::get(endpoints::ListUsers)
-    });
-    let store = Memo::new(move |_| names.with(|names| names.value.clone()));
+    let users = use_get(endpoints::ListUsers).poll(REFRESH_MS);
+    let store = Memo::new(move |_| users.get().map(Arc::unwrap_or_clone));
 
     let confirm = ConfirmContext::provide();
     confirm.open_on_query("add", move || {
@@ -95,8 +95,8 @@ pub(crate) fn UsersPage() -> impl IntoView {
                 {move || buttons(section.get())}
             </PageHeader>
             // Keyed by view, so that one view's elements are not reused for the next.
-            <For each=move || [section.get()] key=Clone::clone let:section>{body(section, store, refresh, confirm)}</For>
-            <ConfirmDialog confirm refresh/>
+            <For each=move || [section.get()] key=Clone::clone let:section>{body(section, store, confirm)}</For>
+            <ConfirmDialog confirm/>
         </div>
     }
     .into_any()
@@ -123,30 +123,25 @@ fn buttons(section: Section) -> AnyView {
     }
 }
 
-fn body(
-    section: Section,
-    store: Memo<Option<UsersResponse>>,
-    refresh: RwSignal<u32>,
-    confirm: ConfirmContext,
-) -> AnyView {
-    let check = (section == Section::Roles).then(|| view! { <AccessCard store refresh confirm/> });
-    let (fetch, name): (fn(String) -> _, _) = match section {
-        Section::Everyone => return everyone(refresh, confirm),
-        Section::Credentials(name) => (tables::fetch_credentials, name),
-        Section::Roles => (tables::fetch_roles, String::new()),
-        Section::Role(role) => (tables::fetch_role, role),
+fn body(section: Section, store: Memo<Option<UsersResponse>>, confirm: ConfirmContext) -> AnyView {
+    let check = (section == Section::Roles).then(|| view! { <AccessCard store confirm/> });
+    let tables = match section {
+        Section::Everyone => return everyone(confirm),
+        Section::Credentials(name) => use_loader(move || name.clone(), tables::fetch_credentials),
+        Section::Roles => use_loader(|| (), |()| tables::fetch_roles()),
+        Section::Role(role) => use_loader(move || role.clone(), tables::fetch_role),
     };
-
-    let params = Memo::new(move |_| name.clone());
-    view! { <DataTables params fetch refresh_ms=REFRESH_MS refresh confirm filterable=true/>{check} }
-        .into_any()
+    view! { <DataTables tables=tables.poll(REFRESH_MS) confirm filterable=true/>{check} }.into_any()
 }
 
-fn everyone(refresh: RwSignal<u32>, confirm: ConfirmContext) -> AnyView {
+fn everyone(confirm: ConfirmContext) -> AnyView {
     let (query, own_name) = (use_query(), use_auth().current_user());
-    let params = Memo::new(move |_| {
-        let group = query.with(|query| query.get("only")).unwrap_or_default();
-        format!("{group} {}", own_name.get().unwrap_or_default())
+    let params = move || {
+        let group = query.read().get("only").unwrap_or_default();
+        (group, own_name.get().unwrap_or_default())
+    };
+    let tables = use_loader(params, |(group, own_name)| {
+        tables::fetch_everyone(group, own_name)
     });
     let filter = RwSignal::new(String::new());
 
@@ -155,7 +150,7 @@ fn everyone(refresh: RwSignal<u32>, confirm: ConfirmContext) -> AnyView {
             <FilterBox filter parameter="find" hint="name or prefix"/>
             <QueryTabs label="Show" parameter="only" options=fixed_options(&GROUPS)/>
         </div>
-        <DataTables params fetch=tables::fetch_everyone refresh_ms=REFRESH_MS refresh confirm filter=Signal::from(filter)/>
+        <DataTables tables=tables.poll(REFRESH_MS) confirm filter=Signal::from(filter)/>
     }
     .into_any()
 }
@@ -179,5 +174,5 @@ async fn issue_certificate(name: String) -> Result<FormOutcome, ApiError> {
 
 /// Sends a change to the server.
 fn send_change(change: UserChange) -> ChangeFuture {
-    Box::pin(async move { api::call(endpoints::ChangeUsers, &change).await.map(drop) })
+    api::change(endpoints::ChangeUsers, change)
 }

@@ -2,6 +2,7 @@
 
 use kvorum_admin_api::access_list::{AccessCredential, AccessEntry, CredentialKind, HolderKind};
 use kvorum_admin_api::{UsersResponse, endpoints};
+use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::tables::data_tables::DataTable;
 use kvorum_ui_logic::pages::certificates::issued::abbreviate;
 use kvorum_ui_logic::pages::users::changes::ROOT;
@@ -13,7 +14,6 @@ use kvorum_ui_logic::pages::users::tables::{
 use super::passwords::PASSWORDS;
 use super::send_change;
 use crate::api;
-use crate::components::TablesFuture;
 use crate::pages::applications::forms::delete as delete_application;
 use crate::pages::certificates::confirm::CaAction;
 use crate::time_zone::offset_ms;
@@ -25,47 +25,45 @@ fn clock() -> Clock {
     }
 }
 
-/// Fetches everyone who can get in. `params` is the group, a space, and the signed-in user's name.
-pub(super) fn fetch_everyone(params: String) -> TablesFuture {
-    Box::pin(async move {
-        let (group, own_name) = params.split_once(' ').unwrap_or_default();
-        let list = api::get(endpoints::ListAccess).await?;
-        let store = api::get(endpoints::ListUsers).await?;
-        let status = authentication_status(&store).await;
+/// Fetches everyone who can get in, or only one `group`. `own_name` is that of the signed-in user.
+pub(super) async fn fetch_everyone(
+    group: String,
+    own_name: String,
+) -> Result<Vec<DataTable>, ApiError> {
+    let list = api::get(endpoints::ListAccess).await?;
+    let store = api::get(endpoints::ListUsers).await?;
+    let status = authentication_status(&store).await;
 
-        let actions = |entry: &AccessEntry| match entry.kind {
-            HolderKind::Anonymous if store.auth_enabled => Vec::new(),
-            HolderKind::Anonymous => {
-                let actions = status.rows.iter().flat_map(|row| &row.actions);
-                let enable = actions.map(|(_, dialog)| ("Enable authentication", dialog.clone()));
-                enable.collect()
+    let actions = |entry: &AccessEntry| match entry.kind {
+        HolderKind::Anonymous if store.auth_enabled => Vec::new(),
+        HolderKind::Anonymous => {
+            let actions = status.rows.iter().flat_map(|row| &row.actions);
+            let enable = actions.map(|(_, dialog)| ("Enable authentication", dialog.clone()));
+            enable.collect()
+        }
+        HolderKind::Host => revoke_each(entry),
+        HolderKind::User if entry.is_declared => revoke_each(entry),
+        HolderKind::Application if entry.is_declared => {
+            let revoke = CaAction::RevokeDeclaredApplication(entry.name.clone());
+            Vec::from_iter((!entry.is_revoked).then(|| ("Revoke", revoke.into())))
+        }
+        HolderKind::Application => vec![("Delete", delete_application(&entry.name))],
+        HolderKind::User => {
+            let mut actions = edit_user(&store, &entry.name, &own_name, send_change, PASSWORDS);
+            // The members' own commands use root's certificates.
+            if entry.name != ROOT {
+                actions.push(delete_user(&store, &entry.name, send_change));
             }
-            HolderKind::Host => revoke_each(entry),
-            HolderKind::User if entry.is_declared => revoke_each(entry),
-            HolderKind::Application if entry.is_declared => {
-                let revoke = CaAction::RevokeDeclaredApplication(entry.name.clone());
-                Vec::from_iter((!entry.is_revoked).then(|| ("Revoke", revoke.into())))
-            }
-            HolderKind::Application => vec![("Delete", delete_application(&entry.name))],
-            HolderKind::User => {
-                let mut actions = edit_user(&store, &entry.name, own_name, send_change, PASSWORDS);
-                // The members' own commands use root's certificates.
-                if entry.name != ROOT {
-                    actions.push(delete_user(&store, &entry.name, send_change));
-                }
-                actions
-            }
-        };
-        Ok(vec![everyone(&list, group, clock(), &actions)])
-    })
+            actions
+        }
+    };
+    Ok(vec![everyone(&list, &group, clock(), &actions)])
 }
 
 /// Fetches the credentials of a name.
-pub(super) fn fetch_credentials(name: String) -> TablesFuture {
-    Box::pin(async move {
-        let list = api::get(endpoints::ListAccess).await?;
-        Ok(vec![credentials_of(&list, &name, clock(), &revoke)])
-    })
+pub(super) async fn fetch_credentials(name: String) -> Result<Vec<DataTable>, ApiError> {
+    let list = api::get(endpoints::ListAccess).await?;
+    Ok(vec![credentials_of(&list, &name, clock(), &revoke)])
 }
 
 fn revoke_each(entry: &AccessEntry) -> Actions {
@@ -99,12 +97,10 @@ fn revoke(entry: &AccessEntry, credential: &AccessCredential) -> Actions {
 }
 
 /// Fetches the roles and the authentication status.
-pub(super) fn fetch_roles(_: String) -> TablesFuture {
-    Box::pin(async move {
-        let store = api::get(endpoints::ListUsers).await?;
-        let status = authentication_status(&store).await;
-        Ok(vec![list_roles(&store, send_change), status])
-    })
+pub(super) async fn fetch_roles() -> Result<Vec<DataTable>, ApiError> {
+    let store = api::get(endpoints::ListUsers).await?;
+    let status = authentication_status(&store).await;
+    Ok(vec![list_roles(&store, send_change), status])
 }
 
 async fn authentication_status(store: &UsersResponse) -> DataTable {
@@ -119,12 +115,10 @@ async fn authentication_status(store: &UsersResponse) -> DataTable {
 }
 
 /// Fetches a role's permissions.
-pub(super) fn fetch_role(name: String) -> TablesFuture {
-    Box::pin(async move {
-        Ok(vec![permissions_of(
-            &api::get(endpoints::ListUsers).await?,
-            &name,
-            send_change,
-        )])
-    })
+pub(super) async fn fetch_role(name: String) -> Result<Vec<DataTable>, ApiError> {
+    Ok(vec![permissions_of(
+        &api::get(endpoints::ListUsers).await?,
+        &name,
+        send_change,
+    )])
 }

@@ -16,8 +16,7 @@ use crate::components::{
     ConfirmContext, ConfirmDialog, EmptyView, FilterBox, MissingMembers, PageHeader, PolledView,
     QueryTabs, SpanTabs, Tile, fixed_options, sparkline,
 };
-use crate::last_response::{self, use_polled_value};
-use crate::polling::poll_while_mounted;
+use crate::loader::{Loader, use_loader};
 use crate::query::use_query;
 
 const REFRESH_MS: u32 = 2000;
@@ -28,18 +27,21 @@ pub(super) fn WatchList() -> impl IntoView {
     HistoryContext::provide(&[Series::Watches]);
     let confirm = ConfirmContext::provide();
 
-    let refresh = RwSignal::new(0);
-    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| async {
-        let watches = api::get(endpoints::ListWatches).await?;
-        Ok((watches, api::get(endpoints::ListDeliveries).await?))
-    });
-    poll_while_mounted(refresh, REFRESH_MS);
-    let status = last_response::status(state);
-    let response = last_response::response(state);
+    let loader = use_loader(
+        || (),
+        |()| async {
+            let watches = api::get(endpoints::ListWatches).await?;
+            Ok((watches, api::get(endpoints::ListDeliveries).await?))
+        },
+    );
+    let Loader {
+        last: response,
+        status,
+    } = loader.poll(REFRESH_MS);
     let cluster = Memo::new(move |before: Option<&ClusterWatches>| {
         let response = response.get().unwrap_or_default();
         let (reports, deliveries) = &*response;
-        let polled_ms = status.get_untracked().requested_ms.unwrap_or_default();
+        let polled_ms = status.requested_ms.get_untracked().unwrap_or_default();
         let mut cluster = ClusterWatches::merge(
             reports,
             polled_ms,
@@ -87,7 +89,7 @@ pub(super) fn WatchList() -> impl IntoView {
 
     view! {
         <PageHeader help="Who watches which keys, and whether the latest change was delivered to them."><SpanTabs/></PageHeader>
-        <PolledView status refresh lines=6>
+        <PolledView status lines=6>
             <MissingMembers missing/>
             <Tiles cluster/>
             <Show when=move || has_watches.get() fallback=empty>
@@ -99,7 +101,7 @@ pub(super) fn WatchList() -> impl IntoView {
                 <p class="muted small watch-note">{move || cluster.with(|cluster| describe_known_time(cluster.deliveries.known_ms))}</p>
             </Show>
         </PolledView>
-        <ConfirmDialog confirm refresh/>
+        <ConfirmDialog confirm/>
     }
     .into_any()
 }

@@ -4,7 +4,6 @@ use kvorum_admin_api::changes::{ChangeEntry, ChangeList, RevisionRange, common_f
 use kvorum_admin_api::format;
 
 use crate::keys_url::KeysUrl;
-use crate::sort::{sort_by, sort_by_key};
 use crate::text::bytes;
 
 /// Number of keys up to which the selection follows an entry that grows.
@@ -88,9 +87,9 @@ pub fn highlights(entries: &[ChangeEntry], limit: usize) -> Vec<ChangeEntry> {
     };
 
     let mut positions: Vec<usize> = (0..entries.len()).collect();
-    sort_by_key(&mut positions, is_repeated);
+    positions.sort_by_key(is_repeated);
     positions.truncate(limit);
-    sort_by(&mut positions, usize::cmp);
+    positions.sort();
     positions
         .iter()
         .map(|position| entries[*position].clone())
@@ -124,9 +123,8 @@ pub fn keep_highlights(list: &mut ChangeList, known: Option<ChangeList>, limit: 
     older.retain(|known| known.last_revision <= list.revision && is_new_author(known));
 
     list.entries.append(&mut older);
-    sort_by_key(&mut list.entries, |entry| {
-        std::cmp::Reverse(entry.last_revision)
-    });
+    list.entries
+        .sort_by_key(|entry| std::cmp::Reverse(entry.last_revision));
     list.entries = highlights(&list.entries, limit);
 }
 

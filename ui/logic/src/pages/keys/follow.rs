@@ -1,6 +1,5 @@
 //! Decides when a view of keys is loaded again. It is not while only other keys change.
 
-use crate::async_value::AsyncValue;
 use crate::keys_url::KeysUrl;
 
 /// After it was loaded again, a view rests this many times as long as that took, so a slow one cannot occupy the member.
@@ -20,12 +19,12 @@ pub struct Watched {
 }
 
 impl Watched {
-    /// Returns the keys that `url` lists, or `None` while `view` is loading or shows the past.
-    pub fn listed<T>(url: &KeysUrl, view: &AsyncValue<T>, revision: fn(&T) -> i64) -> Option<Self> {
-        (url.is_live() && !view.loading).then(|| Self {
+    /// Returns the keys that `url` lists, or `None` if it shows the past. `revision` is that of the listing, if it has loaded.
+    pub fn listed(url: &KeysUrl, revision: Option<i64>) -> Option<Self> {
+        url.is_live().then(|| Self {
             prefix: url.prefix.clone(),
             is_shallow: !url.flat,
-            revision: view.value.as_ref().map(revision),
+            revision,
         })
     }
 }

@@ -20,7 +20,6 @@ pub mod watchers;
 
 use kvorum_admin_api::KeyListing;
 
-use crate::async_value::AsyncValue;
 use crate::keys_url::KeysUrl;
 
 /// Side panel next to the listing.
@@ -54,17 +53,16 @@ pub enum ListingState {
 }
 
 impl ListingState {
-    /// An empty page means that there are no keys only if it is both the first and the last page.
+    /// `listed` is `None` after an error. An empty page means that there are no keys only if it is both the first and the last page.
     ///
-    /// `is_outdated` says that `fetched` is the result for a previous URL. Its rows may stay, dimmed, but neither its lack
+    /// `is_outdated` says that `listed` is the result for a previous URL, or is missing. Its rows may stay, dimmed, but neither its lack
     /// of keys nor its error says anything about this one.
-    pub fn of(fetched: &AsyncValue<KeyListing>, is_first_page: bool, is_outdated: bool) -> Self {
-        match (&fetched.value, &fetched.failure) {
-            (listed, _) if is_outdated && listed.as_ref().is_none_or(is_exhausted) => Self::Loading,
-            (Some(listed), _) if is_first_page && is_exhausted(listed) => Self::Empty,
-            (Some(_), _) => Self::Loaded,
-            (None, None) => Self::Loading,
-            (None, Some(_)) => Self::Failed,
+    pub fn of(listed: Option<&KeyListing>, is_first_page: bool, is_outdated: bool) -> Self {
+        match listed {
+            _ if is_outdated && listed.is_none_or(is_exhausted) => Self::Loading,
+            Some(listed) if is_first_page && is_exhausted(listed) => Self::Empty,
+            Some(_) => Self::Loaded,
+            None => Self::Failed,
         }
     }
 }
@@ -79,40 +77,30 @@ mod tests {
 
     use super::*;
 
-    fn loaded(page: KeyListing) -> AsyncValue<KeyListing> {
-        AsyncValue {
-            value: Some(page),
-            failure: None,
-            loading: false,
-        }
-    }
-
     #[test]
     fn keeps_listing_visible_while_reloading() {
         let page = KeyListing {
             keys: vec![KeySummary::default()],
             ..KeyListing::default()
         };
-        let fetched = AsyncValue {
-            loading: true,
-            ..loaded(page)
-        };
+
         assert_eq!(
-            ListingState::of(&fetched, true, false),
+            ListingState::of(Some(&page), true, true),
             ListingState::Loaded
         );
     }
 
     #[test]
     fn distinguishes_empty_from_loading() {
+        assert_eq!(ListingState::of(None, true, true), ListingState::Loading);
+        assert_eq!(ListingState::of(None, true, false), ListingState::Failed);
+        let empty = KeyListing::default();
         assert_eq!(
-            ListingState::of(&AsyncValue::default(), true, false),
-            ListingState::Loading
+            ListingState::of(Some(&empty), true, false),
+            ListingState::Empty
         );
-        let fetched = loaded(KeyListing::default());
-        assert_eq!(ListingState::of(&fetched, true, false), ListingState::Empty);
         assert_eq!(
-            ListingState::of(&fetched, true, true),
+            ListingState::of(Some(&empty), true, true),
             ListingState::Loading
         );
     }
@@ -120,7 +108,7 @@ mod tests {
     #[test]
     fn empty_page_with_neighbors_is_not_empty_listing() {
         assert_eq!(
-            ListingState::of(&loaded(KeyListing::default()), false, false),
+            ListingState::of(Some(&KeyListing::default()), false, false),
             ListingState::Loaded
         );
 
@@ -129,7 +117,7 @@ mod tests {
             ..KeyListing::default()
         };
         assert_eq!(
-            ListingState::of(&loaded(with_next_page), true, false),
+            ListingState::of(Some(&with_next_page), true, false),
             ListingState::Loaded
         );
     }

@@ -1,10 +1,10 @@
 //! Recent log lines from all members, merged by time.
 
+use kvorum_admin_api::queries::LogQuery;
 use kvorum_admin_api::{LogPage, MemberId, MemberReport, MemberResponse};
 
 use crate::charts::history::missing;
 use crate::charts::lines::member_name;
-use crate::sort::sort_by;
 
 /// Maximum number of retained lines. The download must fit into a data URL, which is limited to 2 MiB.
 const LINES_MAX: usize = 1000;
@@ -22,8 +22,7 @@ pub struct LogEntry {
 /// Lines of all members that match a filter.
 #[derive(Debug, Default)]
 pub struct LogLines {
-    /// Filter, as a query string.
-    filter: String,
+    filter: LogQuery,
     /// Member ID and the sequence number of the last line read from that member.
     positions: Vec<(MemberId, u64)>,
     /// Lines, oldest first.
@@ -34,29 +33,29 @@ pub struct LogLines {
 }
 
 impl LogLines {
-    /// Creates an empty buffer for the lines that match `filter`.
-    pub fn new(filter: String) -> Self {
-        Self {
-            filter,
-            ..Self::default()
+    /// Returns the query for the next lines that match `filter`.
+    pub fn request(&self, filter: &LogQuery) -> LogQuery {
+        let positions = self.positions.iter().filter(|_| self.filter == *filter);
+        let after = Vec::from_iter(positions.map(|(id, number)| format!("{id}:{number}")));
+        LogQuery {
+            after: after.join(","),
+            ..filter.clone()
         }
     }
 
-    /// Returns the query string for fetching the next lines.
-    pub fn request(&self) -> String {
-        let positions = self.positions.iter();
-        let after: Vec<String> = positions
-            .map(|(id, number)| format!("{id}:{number}"))
-            .collect();
-        format!("{}&after={}", self.filter, after.join(","))
-    }
-
     /// Merges the responses to [`request`](Self::request). Returns `true` if the view needs to be updated.
-    pub fn apply(&mut self, reports: Vec<MemberReport<LogPage>>) -> bool {
+    pub fn apply(&mut self, filter: &LogQuery, reports: Vec<MemberReport<LogPage>>) -> bool {
+        let has_new_filter = self.filter != *filter;
+        if has_new_filter {
+            self.filter = filter.clone();
+            self.positions.clear();
+            self.lines.clear();
+        }
+
         let last_id = self.last_id;
         let is_cluster = reports.len() > 1;
         let missing = missing(&reports);
-        let is_changed = missing != self.missing;
+        let is_changed = has_new_filter || missing != self.missing;
         self.missing = missing;
 
         for report in reports {
@@ -94,7 +93,7 @@ impl LogLines {
 
         if self.last_id > last_id {
             // The sort is stable, so lines with equal timestamps keep their order.
-            sort_by(&mut self.lines, |a, b| a.time.cmp(&b.time));
+            self.lines.sort_by(|a, b| a.time.cmp(&b.time));
             let excess = self.lines.len().saturating_sub(LINES_MAX);
             self.lines.drain(..excess);
         }
@@ -152,17 +151,20 @@ mod tests {
 
     #[test]
     fn merges_members_by_time() {
-        let mut lines = LogLines::new("level=info".into());
-        assert_eq!(lines.request(), "level=info&after=");
+        let (mut lines, all) = (LogLines::default(), LogQuery::default());
+        assert_eq!(lines.request(&all).after, "");
         let unreachable = MemberReport {
             response: MemberResponse::Missing("no response".into()),
             ..page("c", &[], 0)
         };
-        assert!(lines.apply(vec![
-            page("a", &[("1", "starts"), ("4", "leads")], 12),
-            page("b", &[("2", "starts"), ("4", "follows")], 30),
-            unreachable.clone(),
-        ]));
+        assert!(lines.apply(
+            &all,
+            vec![
+                page("a", &[("1", "starts"), ("4", "leads")], 12),
+                page("b", &[("2", "starts"), ("4", "follows")], 30),
+                unreachable.clone(),
+            ]
+        ));
         assert_eq!(
             texts(&lines),
             [
@@ -173,11 +175,14 @@ mod tests {
             ]
         );
         assert_eq!(lines.missing.len(), 1);
-        assert_eq!(lines.request(), "level=info&after=a:12,b:30");
+        assert_eq!(lines.request(&all).after, "a:12,b:30");
 
         // The position advances even without new lines.
-        assert!(!lines.apply(vec![page("a", &[], 13), page("b", &[], 30), unreachable]));
-        assert_eq!(lines.request(), "level=info&after=a:13,b:30");
+        assert!(!lines.apply(
+            &all,
+            vec![page("a", &[], 13), page("b", &[], 30), unreachable]
+        ));
+        assert_eq!(lines.request(&all).after, "a:13,b:30");
 
         // A line that arrives late is sorted into position.
         let mut restarted = page("b", &[("3", "late")], 2);
@@ -185,19 +190,28 @@ mod tests {
             page.is_truncated = true;
         }
 
-        assert!(lines.apply(vec![page("a", &[("5", "last")], 14), restarted]));
+        assert!(lines.apply(&all, vec![page("a", &[("5", "last")], 14), restarted]));
         assert!(texts(&lines)[2].starts_with("Lines from b may be missing"));
         assert_eq!(texts(&lines)[3], "b member: late");
         assert!(lines.to_text().ends_with("\n5 info a member: last\n"));
         assert!(lines.missing.is_empty());
+
+        // Another filter starts from the beginning.
+        let errors = LogQuery {
+            level: LogLevel::Error,
+            ..all
+        };
+        assert_eq!(lines.request(&errors), errors);
+        assert!(lines.apply(&errors, vec![page("a", &[], 14)]));
+        assert!(lines.lines.is_empty());
     }
 
     #[test]
     fn retains_latest_lines() {
-        let mut lines = LogLines::default();
+        let (mut lines, all) = (LogLines::default(), LogQuery::default());
         let many = vec![("1", "old"); LINES_MAX];
-        lines.apply(vec![page("a", &many, 1)]);
-        lines.apply(vec![page("a", &[("2", "new")], 2)]);
+        lines.apply(&all, vec![page("a", &many, 1)]);
+        lines.apply(&all, vec![page("a", &[("2", "new")], 2)]);
         assert_eq!(lines.lines.len(), LINES_MAX);
         assert_eq!(texts(&lines).last(), Some(&"member: new"));
     }

@@ -6,7 +6,6 @@ use kvorum_settings::{
     cluster_settings,
 };
 
-use crate::api::ApiError;
 use crate::components::dialogs::confirm::SendChange;
 use crate::components::dialogs::confirm::form::{Form, FormField, FormOutcome, FormValues};
 use crate::text::bytes::shell_word;
@@ -64,23 +63,13 @@ fn form(
     let submit = move |values: FormValues| {
         let changes = changes(&initial, &values);
         async move {
-            send(changes).await.map_err(with_labels)?;
+            send(changes).await?;
             Ok(FormOutcome::Close)
         }
     };
     Form::edit(title, fields, submit)
         .text("Changes take effect on all members without a restart. An empty field uses the default.")
         .command(move |values| command(&changes(&for_command, values)))
-}
-
-/// Replaces the name of the rejected setting in an error with the label of its field.
-fn with_labels(mut error: ApiError) -> ApiError {
-    for SettingDefinition { name, label, .. } in cluster_settings() {
-        error.message = error
-            .message
-            .replacen(&format!("{name}:"), &format!("{label}:"), 1);
-    }
-    error
 }
 
 fn field(

@@ -5,7 +5,6 @@ use kvorum_admin_api::{MemberReport, SettingReport, format};
 use crate::charts::history::missing;
 use crate::charts::lines::member_name;
 use crate::components::tables::data_tables::{Cell, DataTable, TableRow};
-use crate::sort::sort_by_key;
 
 /// Filter for explicitly configured settings.
 pub const SET: &str = "set";
@@ -15,7 +14,7 @@ pub const DIFFERENT: &str = "different";
 /// Builds the table of the settings that match the filter `only` and contain `text`.
 pub fn table(reports: &[MemberReport<Vec<SettingReport>>], only: &str, text: &str) -> DataTable {
     let mut settings = merge(reports);
-    sort_by_key(&mut settings, |setting| !setting.differs());
+    settings.sort_by_key(|setting| !setting.differs());
     let different = settings.iter().filter(|setting| setting.differs()).count();
     let text = text.to_lowercase();
     let is_shown = |setting: &&ClusterSetting<'_>| {

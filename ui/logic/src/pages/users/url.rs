@@ -1,5 +1,7 @@
 //! URLs of the Access page.
 
+use kvorum_admin_api::queries::AccessQuery;
+
 use crate::keys_url::escape;
 
 /// URL of the list of everyone who can get in.
@@ -39,7 +41,22 @@ impl AccessCheck {
         })
     }
 
-    /// Returns the query string, which is the same in the page URL and in the API request.
+    /// Returns the request that runs the check.
+    pub fn request(self) -> AccessQuery {
+        let (prefix, key) = if self.is_prefix {
+            (Some(self.name), None)
+        } else {
+            (None, Some(self.name))
+        };
+        AccessQuery {
+            user: self.user,
+            key,
+            prefix,
+            ..AccessQuery::default()
+        }
+    }
+
+    /// Returns the query string of the page's URL.
     pub fn query(&self) -> String {
         let kind = if self.is_prefix { "prefix" } else { "key" };
         format!("user={}&{kind}={}", escape(&self.user), escape(&self.name))

@@ -6,7 +6,6 @@ use kvorum_admin_api::deliveries::{
 use kvorum_admin_api::{ByteString, Finding, Verdict, WatchSummary, format};
 
 use super::cluster::describe_range;
-use crate::sort::sort_by_key;
 
 /// The limit of the words, for a tooltip.
 pub const DELIVERED_HELP: &str = "Delivered means that the client has responded after the change was sent. Only a file \
@@ -122,9 +121,7 @@ pub fn covers(range: &WatchedRange, key: &[u8]) -> bool {
 /// Returns the instances with their status for the change at `revision`, those that lack it first.
 pub fn instances(range: &WatchedRange, revision: i64) -> Vec<(&WatchingInstance, Finding)> {
     let mut instances = Vec::from_iter(&range.instances);
-    sort_by_key(&mut instances, |instance| {
-        Progress::of(range, instance, revision)
-    });
+    instances.sort_by_key(|instance| Progress::of(range, instance, revision));
 
     let instances = instances.into_iter();
     instances

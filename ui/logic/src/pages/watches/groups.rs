@@ -9,7 +9,6 @@ use kvorum_admin_api::{Finding, format};
 use super::cluster::{ClusterWatches, WatchLine};
 use super::delivery;
 use crate::changes_url::ChangesUrl;
-use crate::sort::{sort_by, sort_by_key};
 use crate::text::bytes;
 use crate::text::client_name::describe_client;
 
@@ -105,9 +104,7 @@ pub fn rows(cluster: &ClusterWatches, grouping: Grouping, filter: &str) -> Vec<R
     }
 
     // The sort is stable, so ties stay in name order, and rows do not move between polls.
-    sort_by_key(&mut rows, |row| {
-        Reverse((row.needs_attention(), row.activity(), row.watches))
-    });
+    rows.sort_by_key(|row| Reverse((row.needs_attention(), row.activity(), row.watches)));
     rows
 }
 
@@ -227,9 +224,7 @@ fn group(cluster: &ClusterWatches, grouping: Grouping, name: String, lines: &[&W
         .iter()
         .map(|line| part(cluster, grouping, line))
         .collect();
-    sort_by(&mut parts, |a, b| {
-        (a.problem.is_none(), &a.id).cmp(&(b.problem.is_none(), &b.id))
-    });
+    parts.sort_by(|a, b| (a.problem.is_none(), &a.id).cmp(&(b.problem.is_none(), &b.id)));
 
     let lagging: u64 = lines.iter().map(|line| line.watch.lagging).sum();
     let churn = cluster

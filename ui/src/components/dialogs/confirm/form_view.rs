@@ -2,84 +2,45 @@
 
 use std::sync::Arc;
 
-use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::form::{
     CHECKED, FieldKind, Form, FormField, FormOutcome, FormValues,
 };
 use kvorum_ui_logic::components::form::sentence;
-use kvorum_ui_logic::json;
 use leptos::ev::{Event, MouseEvent, SubmitEvent};
 use leptos::html;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 
 use crate::components::{CommandLine, ConfirmContext, FormError, with_code};
+use crate::submit::{Submit, use_submit};
 use crate::tab_storage;
 
 /// Input of a form: a list of values for each field.
 type Input = RwSignal<Vec<Vec<String>>>;
-
-/// State of the form's requests.
-#[derive(Clone, Copy)]
-struct Progress {
-    busy: RwSignal<bool>,
-    failure: RwSignal<Option<ApiError>>,
-    /// Result of the secondary action.
-    message: RwSignal<Option<String>>,
-}
-
-impl Progress {
-    /// Returns `false` if a request is already in flight.
-    fn start(self) -> bool {
-        if self.busy.get_untracked() {
-            return false;
-        }
-
-        self.busy.set(true);
-        self.failure.set(None);
-        self.message.set(None);
-        true
-    }
-
-    /// Shows the error, if any. Returns `false` if the dialog has been closed in the meantime.
-    fn finish(self, error: Option<&ApiError>) -> bool {
-        let _ = self.failure.try_set(error.cloned());
-        self.busy.try_set(false).is_none()
-    }
-}
 
 /// Returns the session storage key for the draft of the form with this title.
 pub(super) fn draft_key(title: &str) -> String {
     format!("form.{title}")
 }
 
-/// Renders the fields and buttons of a form. Increments `refresh` after a successful submit.
-pub(super) fn form_view(
-    form: Arc<Form>,
-    confirm: ConfirmContext,
-    refresh: RwSignal<u32>,
-) -> AnyView {
+/// Renders the fields and buttons of a form.
+pub(super) fn form_view(form: Arc<Form>, confirm: ConfirmContext) -> AnyView {
     let input = create_input(&form);
     let form = StoredValue::new(form);
     let values = Memo::new(move |_| input.with(|input| form.get_value().values(input)));
-    let progress = Progress {
-        busy: RwSignal::new(false),
-        failure: RwSignal::new(None),
-        message: RwSignal::new(None),
-    };
+    let request = use_submit();
+    // Result of the secondary action.
+    let success = RwSignal::new(None::<String>);
 
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
-        if !progress.start() {
-            return;
-        }
+        let (form, values) = (form.get_value(), values.get_untracked());
+        success.set(None);
+        request.send(async move {
+            let result = (form.submit)(values.clone()).await;
+            let outcome = result.map_err(|error| form.with_labels(error, &values))?;
+            confirm.edits.notify();
 
-        let request = (form.get_value().submit)(values.get_untracked());
-        spawn_local(async move {
-            let result = request.await;
-            let is_open = progress.finish(result.as_ref().err());
-            let Ok(outcome) = result else { return };
-            let _ = refresh.try_update(|count| *count += 1);
+            let is_open = request.is_mounted();
             match outcome {
                 // A result can hold a secret that is returned only once, so it reopens the dialog.
                 FormOutcome::View(title, view) => confirm.show_result(title, view),
@@ -87,6 +48,7 @@ pub(super) fn form_view(
                 FormOutcome::Close if is_open => confirm.close(),
                 _ => {}
             }
+            Ok(())
         });
     };
 
@@ -103,20 +65,20 @@ pub(super) fn form_view(
     let text =
         (!form.text.is_empty()).then(|| view! { <p class="confirm-text">{form.text.clone()}</p> });
     let message = move || {
-        let text = progress.message.get()?;
+        let text = success.get()?;
         Some(view! { <p class="form-success">{sentence(&text)}</p> })
     };
 
     let submit_label = form.submit_label;
-    let busy = progress.busy;
+    let busy = request.is_busy;
     view! {
         {text}
-        <form class="form" node_ref=element on:submit=submit on:input=move |_| progress.message.set(None)>
+        <form class="form" node_ref=element on:submit=submit on:input=move |_| success.set(None)>
             {fields.collect_view()}
-            <FormError failure=progress.failure/>
+            <FormError failure=request.failure/>
             <div role="status">{message}</div>
             <div class="form-buttons" aria-busy=move || busy.get().to_string()>
-                {secondary_button(&form, element, values, progress)}
+                {secondary_button(&form, element, values, request, success)}
                 <button type="button" on:click=move |_| confirm.close()>"Cancel"</button>
                 <button class="primary" type="submit" disabled=busy>
                     {submit_label}
@@ -137,7 +99,7 @@ fn create_input(form: &Arc<Form>) -> Input {
 
     let key = draft_key(&form.title);
     let saved: Option<Vec<Vec<String>>> =
-        tab_storage::load(&key).and_then(|text| json::parse(&text));
+        tab_storage::load(&key).and_then(|text| serde_json::from_str(&text).ok());
     if let Some(saved) = saved.filter(|saved| saved.len() == form.fields.len()) {
         input.set(saved);
     }
@@ -162,25 +124,30 @@ fn focus_first_field(element: NodeRef<html::Form>) {
 }
 
 fn secondary_button(
-    form: &Form,
+    form: &Arc<Form>,
     element: NodeRef<html::Form>,
     values: Memo<FormValues>,
-    progress: Progress,
+    request: Submit,
+    success: RwSignal<Option<String>>,
 ) -> Option<AnyView> {
     let (label, run) = form.secondary.clone()?;
+    let form = Arc::clone(form);
     let on_click = move |_: MouseEvent| {
         let is_valid = element
             .get_untracked()
             .is_some_and(|form| form.report_validity());
-        if !is_valid || !progress.start() {
+        if !is_valid {
             return;
         }
 
-        let request = run(values.get_untracked());
-        spawn_local(async move {
-            let result = request.await;
-            progress.finish(result.as_ref().err());
-            let _ = progress.message.try_set(result.ok());
+        let (form, run, values) = (Arc::clone(&form), Arc::clone(&run), values.get_untracked());
+        success.set(None);
+        request.send(async move {
+            let result = run(values.clone()).await;
+            success.try_set(Some(
+                result.map_err(|error| form.with_labels(error, &values))?,
+            ));
+            Ok(())
         });
     };
 

@@ -6,13 +6,14 @@ use kvorum_ui_logic::charts::chart_span::replace_parameters;
 use kvorum_ui_logic::components::dialogs::confirm::{Action, Body, Confirmation, ResultView};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::{use_location, use_navigate};
 
 use self::form_view::{draft_key, form_view};
 use crate::components::{CommandLine, Dialog, Field, FormError};
+use crate::loader::{Edits, use_edits};
 use crate::query::use_query;
+use crate::submit::use_submit;
 use crate::tab_storage;
 
 /// State of the page's dialog, provided as a context.
@@ -22,6 +23,7 @@ pub(crate) struct ConfirmContext {
     pending: RwSignal<Option<(Confirmation, String)>>,
     is_open: RwSignal<bool>,
     url: Memo<String>,
+    edits: Edits,
 }
 
 impl ConfirmContext {
@@ -29,6 +31,7 @@ impl ConfirmContext {
     pub(crate) fn provide() -> Self {
         let location = use_location();
         let context = Self {
+            edits: use_edits(),
             pending: RwSignal::new(None),
             is_open: RwSignal::new(false),
             url: Memo::new(move |_| {
@@ -115,13 +118,14 @@ impl ConfirmContext {
     }
 }
 
-/// Modal dialog for the confirmations and forms of a page. Increments `refresh` after an action succeeds.
+/// Modal dialog for the confirmations and forms of a page. Notifies the [`Edits`] after an action succeeds.
 #[component]
-pub(crate) fn ConfirmDialog(confirm: ConfirmContext, refresh: RwSignal<u32>) -> impl IntoView {
+pub(crate) fn ConfirmDialog(confirm: ConfirmContext) -> impl IntoView {
     let ConfirmContext {
         pending,
         is_open,
         url,
+        ..
     } = confirm;
 
     // Close the dialog on navigation, and drop its contents once it is closed.
@@ -149,8 +153,8 @@ pub(crate) fn ConfirmDialog(confirm: ConfirmContext, refresh: RwSignal<u32>) -> 
         contents().is_some_and(|contents| matches!(contents.body, Body::Result(_)))
     });
     let body = move |contents: Confirmation| match contents.body.clone() {
-        Body::Buttons(run) => question(contents, run, confirm, refresh),
-        Body::Form(form) => form_view(form, confirm, refresh),
+        Body::Buttons(run) => question(contents, run, confirm),
+        Body::Form(form) => form_view(form, confirm),
         Body::Result(view) => result(&view, confirm),
     };
 
@@ -195,14 +199,8 @@ fn result(view: &ResultView, confirm: ConfirmContext) -> AnyView {
     .into_any()
 }
 
-fn question(
-    confirmation: Confirmation,
-    run: Action,
-    confirm: ConfirmContext,
-    refresh: RwSignal<u32>,
-) -> AnyView {
-    let busy = RwSignal::new(false);
-    let failure = RwSignal::new(None);
+fn question(confirmation: Confirmation, run: Action, confirm: ConfirmContext) -> AnyView {
+    let request = use_submit();
     let input = RwSignal::new(String::new());
     let expected = confirmation
         .challenge
@@ -212,7 +210,7 @@ fn question(
         let differs = expected
             .as_ref()
             .is_some_and(|word| input.with(|input| input.trim() != word));
-        differs || busy.get()
+        differs || request.is_busy.get()
     });
 
     let submit = move |event: SubmitEvent| {
@@ -221,23 +219,14 @@ fn question(
             return;
         }
 
-        busy.set(true);
-        failure.set(None);
-        let request = run();
-        spawn_local(async move {
-            let result = request.await;
-            let is_open = busy.try_set(false).is_none();
-            match result {
-                Ok(()) => {
-                    if is_open {
-                        confirm.close();
-                    }
-                    let _ = refresh.try_update(|count| *count += 1);
-                }
-                Err(error) => {
-                    let _ = failure.try_set(Some(error));
-                }
+        let change = run();
+        request.send(async move {
+            change.await?;
+            if request.is_mounted() {
+                confirm.close();
             }
+            confirm.edits.notify();
+            Ok(())
         });
     };
 
@@ -259,7 +248,7 @@ fn question(
         <p class="confirm-text">{confirmation.text}</p>
         <form class="form" on:submit=submit>
             {field}
-            <FormError failure/>
+            <FormError failure=request.failure/>
             <div class="form-buttons">
                 <button type="button" on:click=move |_| confirm.close()>"Cancel"</button>
                 <button class="primary" class:danger=confirmation.is_destructive type="submit" disabled=is_blocked>

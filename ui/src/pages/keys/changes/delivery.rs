@@ -7,11 +7,9 @@ use kvorum_ui_logic::pages::watches::delivery::{self, DELIVERED_HELP};
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
-use crate::api;
 use crate::auth::use_auth;
 use crate::components::{PolledView, status_text};
-use crate::last_response::{self, use_polled_value};
-use crate::polling::poll_while_mounted;
+use crate::loader::{Loader, use_get};
 
 const REFRESH_MS: u32 = 3000;
 /// Number of instances that are listed for one range. Those that lack the change come first.
@@ -23,12 +21,10 @@ pub(super) fn deliveries(detail: &ChangeDetail) -> AnyView {
         return ().into_any();
     }
 
-    let refresh = RwSignal::new(0);
-    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| {
-        api::get(endpoints::ListDeliveries)
-    });
-    poll_while_mounted(refresh, REFRESH_MS);
-    let (status, response) = (last_response::status(state), last_response::response(state));
+    let Loader {
+        last: response,
+        status,
+    } = use_get(endpoints::ListDeliveries).poll(REFRESH_MS);
 
     let keys = Vec::from_iter(detail.diffs.iter().map(|diff| diff.key.bytes()));
     let has_all_keys = keys.len() as u64 == detail.entry.key_count();
@@ -68,7 +64,7 @@ pub(super) fn deliveries(detail: &ChangeDetail) -> AnyView {
                     {move || if is_expanded.get() { "Show only problems" } else { "Show all instances" }}
                 </button>
             </header>
-            <PolledView status refresh lines=1>{ranges}<p class="muted small">{note}" "{known_time}</p></PolledView>
+            <PolledView status lines=1>{ranges}<p class="muted small">{note}" "{known_time}</p></PolledView>
         </section>
     }
     .into_any()

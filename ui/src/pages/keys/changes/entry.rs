@@ -2,7 +2,6 @@
 
 use kvorum_admin_api::changes::{ChangeDetail, ChangeEntry, KeyDiff, RevisionRange};
 use kvorum_admin_api::{KUBERNETES_PREFIX, format};
-use kvorum_ui_logic::async_value::AsyncValue;
 use kvorum_ui_logic::changes_url::ChangesUrl;
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::icons::IconName;
@@ -13,7 +12,8 @@ use leptos::prelude::*;
 
 use super::delivery::deliveries;
 use crate::auth::use_auth;
-use crate::components::{ErrorView, Icon, Skeleton};
+use crate::components::{Icon, Loaded, Skeleton};
+use crate::loader::Loader;
 use crate::pages::keys::past::Past;
 use crate::pages::keys::plan::{PlanDialog, Rollback};
 use crate::pages::keys::version_diff::key_diff;
@@ -28,26 +28,19 @@ pub(super) struct Selected {
 }
 
 #[component]
-pub(super) fn EntryPanel(
-    url: Memo<ChangesUrl>,
-    detail: RwSignal<AsyncValue<Option<Selected>>>,
-    refresh: RwSignal<u32>,
-) -> impl IntoView {
-    // Memoized, so that a request in flight does not redraw the diffs.
-    let shown = Memo::new(move |_| {
-        detail.with(|detail| (detail.value.clone().flatten(), detail.failure.clone()))
-    });
-    let content = move || match shown.get() {
-        (Some(detail), _) => untrack(|| content(url, &detail)),
-        (None, Some(failure)) => {
-            let latest = url.with(|url| url.unselected().href());
-            view! { <ErrorView failure refresh latest/> }.into_any()
-        }
-        (None, None) => view! { <Skeleton lines=6/> }.into_any(),
-    };
-
-    let is_loading = move || detail.with(|detail| detail.loading);
-    view! { <article class="card panel entry" aria-label="Selected change" class:stale=is_loading>{content}</article> }.into_any()
+pub(super) fn EntryPanel(url: Memo<ChangesUrl>, detail: Loader<Option<Selected>>) -> impl IntoView {
+    let latest = Signal::derive(move || url.read().unselected().href());
+    view! {
+        <article class="card panel entry" aria-label="Selected change" class:stale=detail.status.is_outdated>
+            <Loaded loader=detail lines=6 latest let:selected>
+                {match &*selected {
+                    Some(selected) => untrack(|| content(url, selected)),
+                    None => view! { <Skeleton lines=6/> }.into_any(),
+                }}
+            </Loaded>
+        </article>
+    }
+    .into_any()
 }
 
 fn content(url: Memo<ChangesUrl>, selected: &Selected) -> AnyView {

@@ -11,12 +11,10 @@ use kvorum_admin_api::changes::{ChangeList, RevisionRange};
 use kvorum_admin_api::queries::ChangeQuery;
 use kvorum_admin_api::{ErrorCode, base64, endpoints};
 use kvorum_ui_logic::api::ApiError;
-use kvorum_ui_logic::async_value::AsyncValue;
 use kvorum_ui_logic::changes_url::ChangesUrl;
 use kvorum_ui_logic::components::dialogs::confirm::form::{Form, FormOutcome, FormValues};
 use kvorum_ui_logic::pages::keys::changes::follow_selection;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
@@ -24,12 +22,13 @@ use super::access::{NotReadable, PartialNotice};
 use super::past::{fetch_past_sources, locate, parse_point, point_fields};
 use super::plan::{PlanDialog, Rollback};
 use super::revision::use_revision_range;
-use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{
     ConfirmContext, ConfirmDialog, ErrorView, FormError, PageHeader, Skeleton,
 };
+use crate::loader::{Loader, use_loader};
 use crate::query::use_query;
+use crate::submit::use_submit;
 use crate::{api, time_zone};
 use entry::{EntryPanel, Selected};
 use list::Entries;
@@ -43,18 +42,24 @@ type Selection = (ChangesUrl, Vec<RevisionRange>);
 pub(crate) fn ChangesPage() -> impl IntoView {
     let query = use_query();
     let url = Memo::new(move |_| query.with(ChangesUrl::parse));
-    let refresh = RwSignal::new(0);
-    let confirm = ConfirmContext::provide();
-    let dialog = PlanDialog::provide(refresh);
 
-    let pages = Pages::load(url, refresh);
+    let confirm = ConfirmContext::provide();
+    let dialog = PlanDialog::provide();
+
+    let pages = Pages::load(url);
     let list = Memo::new(move |_| pages.list.get().unwrap_or_default());
-    let retry = RwSignal::new(0);
-    let (selected, detail) = use_selection(url, pages, retry);
-    open_requested_rollback(url, dialog, pages.failure);
+
+    let (selected, detail) = use_selection(url, pages);
+    let rollback_failure = open_requested_rollback(url, dialog);
+    let failure = Signal::derive(move || rollback_failure.get().or(pages.older.failure.get()));
+    Effect::watch(
+        move || dialog.written.track(),
+        move |(), _, _| pages.resume(),
+        false,
+    );
 
     let state = Memo::new(move |_| {
-        let failure = pages.first.with(|first| first.failure.clone());
+        let failure = pages.first.status.failure.get();
         let is_readable = failure
             .as_ref()
             .is_none_or(|failure| failure.code != Some(ErrorCode::Forbidden));
@@ -73,23 +78,24 @@ pub(crate) fn ChangesPage() -> impl IntoView {
         }
         .into_any(),
         (_, _, Some(failure)) => {
-            view! { <ErrorView failure refresh=pages.reload latest=""/> }.into_any()
+            view! { <ErrorView failure reload=pages.first.status.reload/> }.into_any()
         }
         _ => view! { <div class="card"><Skeleton lines=8/></div> }.into_any(),
     };
 
+    let resume = Callback::new(move |()| pages.resume());
     let is_paused = Signal::from(pages.is_paused);
     view! {
         <div class="page changes" class:selected=move || url.with(|url| !url.entry.is_empty())>
             <PageHeader/>
-            <Toolbar url list is_paused resume=refresh freshness=pages.freshness/>
+            <Toolbar url list is_paused resume freshness=pages.freshness/>
             <PartialNotice prefix=Signal::derive(move || url.get().prefix)/>
-            <FormError failure=pages.failure/>
+            <FormError failure/>
             <div class="columns">
                 <section class="browser" aria-label="Changes">{entries}</section>
-                <Show when=move || selected.with(|selected| !selected.is_empty())><EntryPanel url detail refresh=retry/></Show>
+                <Show when=move || selected.with(|selected| !selected.is_empty())><EntryPanel url detail/></Show>
             </div>
-            <ConfirmDialog confirm refresh=retry/>
+            <ConfirmDialog confirm/>
             {dialog.view()}
         </div>
     }
@@ -102,11 +108,7 @@ pub(crate) fn ChangesPage() -> impl IntoView {
 fn use_selection(
     url: Memo<ChangesUrl>,
     pages: Pages,
-    retry: RwSignal<u32>,
-) -> (
-    Memo<Vec<RevisionRange>>,
-    RwSignal<AsyncValue<Option<Selected>>>,
-) {
+) -> (Memo<Vec<RevisionRange>>, Loader<Option<Selected>>) {
     let selection = Memo::new(move |before: Option<&Selection>| {
         let url = url.get();
         let kept = before.filter(|(before, _)| *before == url);
@@ -123,8 +125,8 @@ fn use_selection(
     });
     let selected = Memo::new(move |_| selection.get().1);
 
-    let request = Memo::new(move |_| (url.with(|url| url.prefix.clone()), selected.get()));
-    let detail = use_async_value(request, retry, move |(prefix, revisions)| async move {
+    let request = move || (url.read().prefix.clone(), selected.get());
+    let detail = use_loader(request, move |(prefix, revisions)| async move {
         let Some(last) = revisions.last() else {
             return Ok(None);
         };
@@ -146,19 +148,16 @@ fn use_selection(
     (selected, detail)
 }
 
-/// Opens the preview that a link to undo a deletion has requested, and removes that request from the URL.
-fn open_requested_rollback(
-    url: Memo<ChangesUrl>,
-    dialog: PlanDialog,
-    failure: RwSignal<Option<ApiError>>,
-) {
+/// Opens the preview that a link to undo a deletion has requested, and removes that request from the URL. Returns the error.
+fn open_requested_rollback(url: Memo<ChangesUrl>, dialog: PlanDialog) -> Memo<Option<ApiError>> {
+    let request = use_submit();
     let navigate = use_navigate();
     let is_root = use_auth().is_root();
 
     Effect::new(move || {
         let url = url.get();
         let Some(revision) = url.roll_back_to else {
-            return;
+            return request.clear();
         };
         let options = NavigateOptions {
             replace: true,
@@ -171,13 +170,15 @@ fn open_requested_rollback(
             ..OpenBackupRequest::default()
         };
         let is_root = is_root.get_untracked();
-        spawn_local(async move {
-            match locate(point, is_root).await {
-                Ok(past) => dialog.recreate(Rollback::of_folder(url.prefix, past)),
-                Err(error) => drop(failure.try_set(Some(error))),
-            }
+        request.restart(async move {
+            dialog.recreate(Rollback::of_folder(
+                url.prefix,
+                locate(point, is_root).await?,
+            ));
+            Ok(())
         });
     });
+    request.failure
 }
 
 /// Says how far back a rollback can go, and offers one to any time.
@@ -186,9 +187,7 @@ fn Footer(url: Memo<ChangesUrl>, list: Memo<ChangeList>) -> impl IntoView {
     let (confirm, dialog): (ConfirmContext, PlanDialog) = (expect_context(), expect_context());
     let auth = use_auth();
     let is_root = auth.is_root().get_untracked();
-    let sources = use_async_value(Memo::new(|_| ()), RwSignal::new(0), move |()| {
-        fetch_past_sources(is_root)
-    });
+    let sources = use_loader(move || is_root, fetch_past_sources);
 
     let history = move || {
         let unix_ms = list.with(|list| list.history_start_unix_ms)?;
@@ -198,14 +197,13 @@ fn Footer(url: Memo<ChangesUrl>, list: Memo<ChangeList>) -> impl IntoView {
         ))
     };
     let backups = move || {
-        sources.with(|sources| {
-            let ranges = sources.value.as_ref()?.backups.as_ref()?;
-            let unix_ms = ranges.iter().map(|range| range.from_unix_ms).min()?;
-            Some(format!(
-                "The backups go back to {}.",
-                time_zone::short(unix_ms.unsigned_abs())
-            ))
-        })
+        let sources = sources.get()?;
+        let ranges = sources.backups.as_ref()?;
+        let unix_ms = ranges.iter().map(|range| range.from_unix_ms).min()?;
+        Some(format!(
+            "The backups go back to {}.",
+            time_zone::short(unix_ms.unsigned_abs())
+        ))
     };
 
     let range = use_revision_range();

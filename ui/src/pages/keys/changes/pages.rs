@@ -1,19 +1,20 @@
 //! Loads the list of changes: its live first page, and the older ones from the history and the backups.
 
+use std::sync::Arc;
+
 use kvorum_admin_api::changes::ChangeList;
 use kvorum_admin_api::past::PastEnd;
 use kvorum_ui_logic::api::ApiError;
-use kvorum_ui_logic::async_value::AsyncValue;
 use kvorum_ui_logic::changes_url::ChangesUrl;
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::pages::keys::changes::keep_searched;
 use kvorum_ui_logic::pages::keys::follow::Freshness;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 
-use crate::async_value::use_async_value;
+use crate::loader::{Loader, use_loader};
 use crate::pages::keys::follow::{Watched, follow_changes};
 use crate::pages::keys::requests;
+use crate::submit::{Submit, use_submit};
 use crate::time_zone;
 
 /// Shortest time between two updates of the list.
@@ -36,33 +37,30 @@ enum Search {
 pub(super) struct Pages {
     /// The URL without a selection.
     filter: Memo<ChangesUrl>,
-    pub(super) first: RwSignal<AsyncValue<(ChangesUrl, ChangeList)>>,
+    pub(super) first: Loader<ChangeList>,
     /// All entries for the current filter; `None` until they are loaded.
     pub(super) list: RwSignal<Option<ChangeList>>,
     /// True once the user has asked for older pages. The list then does not follow the store.
     pub(super) is_paused: RwSignal<bool>,
     search: RwSignal<Search>,
-    /// Number of the latest search. The responses to earlier ones are discarded.
-    attempt: StoredValue<u32>,
-    pub(super) reload: RwSignal<u32>,
+    /// Requests the older pages.
+    pub(super) older: Submit,
     pub(super) freshness: Memo<Freshness>,
-    pub(super) failure: RwSignal<Option<ApiError>>,
 }
 
 impl Pages {
-    /// Loads the first page, again when it changes, and after `refresh`.
-    pub(super) fn load(url: Memo<ChangesUrl>, refresh: RwSignal<u32>) -> Self {
+    /// Loads the first page, and again when it changes.
+    pub(super) fn load(url: Memo<ChangesUrl>) -> Self {
         let filter = Memo::new(move |_| url.with(ChangesUrl::unselected));
-        let reload = RwSignal::new(0);
-        let first = use_async_value(filter, reload, move |filter| async move {
-            let page = requests::changes(&filter, None).await?;
-            Ok((filter, page))
-        });
+        let first = use_loader(
+            move || filter.get(),
+            |filter| async move { requests::changes(&filter, None).await },
+        );
 
         let (list, is_paused) = (RwSignal::new(None::<ChangeList>), RwSignal::new(false));
         let watched = Memo::new(move |_| {
             let is_live = !is_paused.get() && filter.with(|filter| filter.until_unix_ms.is_none());
-            (is_live && !first.with(|first| first.loading)).then(|| Watched {
+            (is_live && !first.status.is_loading.get()).then(|| Watched {
                 prefix: filter.get().prefix,
                 is_shallow: false,
                 revision: list.with(|list| list.as_ref().map(|list| list.revision)),
@@ -74,30 +72,17 @@ impl Pages {
             list,
             is_paused,
             search: RwSignal::new(Search::Unstarted),
-            attempt: StoredValue::new(0),
-            reload,
-            freshness: follow_changes(watched, reload, LIVE_INTERVAL_MS),
-            failure: RwSignal::new(None),
+            older: use_submit(),
+            freshness: follow_changes(watched, first.status.reload, LIVE_INTERVAL_MS),
         };
 
-        Effect::new(move |refreshes: Option<u32>| {
-            if refreshes.is_some() {
-                is_paused.set(false);
-                reload.update(|count| *count += 1);
-            }
-            refresh.get()
-        });
-
-        let page = Memo::new(move |_| {
-            let loaded = first.with(|first| first.value.clone());
-            loaded.filter(|(requested, _)| *requested == filter.get())
-        });
+        let page = Memo::new(move |_| Some((filter.get(), Arc::unwrap_or_clone(first.current()?))));
         Effect::new(move |shown: Option<Option<ChangesUrl>>| {
             let (requested, page) = page.get().unzip();
             if shown.flatten() != requested {
                 list.set(None);
                 is_paused.set(false);
-                pages.failure.set(None);
+                pages.older.clear();
                 pages.end_search(Search::Unstarted);
             }
             if let Some(page) = page.filter(|_| !is_paused.get_untracked()) {
@@ -106,6 +91,12 @@ impl Pages {
             requested
         });
         pages
+    }
+
+    /// Makes the list live again.
+    pub(super) fn resume(self) {
+        self.is_paused.set(false);
+        self.first.status.reload.run(());
     }
 
     /// Shows a new first page. What the backups have returned stays, unless it no longer connects to that page.
@@ -125,7 +116,7 @@ impl Pages {
     }
 
     fn end_search(self, state: Search) {
-        self.attempt.update_value(|attempt| *attempt += 1);
+        self.older.cancel();
         self.search.set(state);
     }
 
@@ -137,36 +128,34 @@ impl Pages {
 
     /// Appends the next page, and further ones from the backups until the list has `wanted` entries.
     fn search_until(self, wanted: usize) {
-        self.end_search(Search::Running);
-        let (attempt, filter) = (self.attempt.get_value(), self.filter.get_untracked());
-
-        let next_page = |list: &Option<ChangeList>| list.as_ref()?.next;
-        spawn_local(async move {
-            while let Some(before) = self.list.try_with_untracked(next_page).flatten() {
-                let page = requests::changes(&filter, Some(before)).await;
-                if self.attempt.try_get_value() != Some(attempt) {
-                    return;
-                }
-
-                self.failure.set(page.as_ref().err().cloned());
-                let (Ok(page), Some(mut list)) = (page, self.list.get_untracked()) else {
-                    break;
-                };
-                list.append(page);
-                let has_failed = list.past.end == Some(PastEnd::Failed);
-                if has_failed {
-                    list.next = Some(before);
-                }
-
-                let is_done =
-                    has_failed || !list.past.is_in_backups || list.entries.len() >= wanted;
-                self.list.set(Some(list));
-                if is_done {
-                    break;
-                }
-            }
-            let _ = self.search.try_set(Search::Waiting);
+        self.search.set(Search::Running);
+        let filter = self.filter.get_untracked();
+        self.older.restart(async move {
+            let result = self.append_until(&filter, wanted).await;
+            self.search.set(Search::Waiting);
+            result
         });
+    }
+
+    async fn append_until(self, filter: &ChangesUrl, wanted: usize) -> Result<(), ApiError> {
+        while let Some(before) = self.list.with_untracked(|list| list.as_ref()?.next) {
+            let page = requests::changes(filter, Some(before)).await?;
+            let Some(mut list) = self.list.get_untracked() else {
+                break;
+            };
+            list.append(page);
+            let has_failed = list.past.end == Some(PastEnd::Failed);
+            if has_failed {
+                list.next = Some(before);
+            }
+
+            let is_done = has_failed || !list.past.is_in_backups || list.entries.len() >= wanted;
+            self.list.set(Some(list));
+            if is_done {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Says how far back the list goes, and offers to stop or to continue.

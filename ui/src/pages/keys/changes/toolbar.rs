@@ -20,13 +20,13 @@ use crate::pages::keys::toolbar::breadcrumbs;
 use crate::shortcuts::SEARCH_ID;
 use crate::{api, time_zone};
 
-/// Incrementing `resume` makes a paused list live again.
+/// `resume` makes a paused list live again.
 #[component]
 pub(super) fn Toolbar(
     url: Memo<ChangesUrl>,
     list: Memo<ChangeList>,
     is_paused: Signal<bool>,
-    resume: RwSignal<u32>,
+    resume: Callback<()>,
     freshness: Memo<Freshness>,
 ) -> impl IntoView {
     let navigate = StoredValue::new_local(use_navigate());
@@ -94,7 +94,8 @@ pub(super) fn Toolbar(
         if url.with(|url| url.until_unix_ms.is_some()) {
             view! { <button on:click=move |_| go(until(None))>"Go to latest"</button> }.into_any()
         } else if is_paused.get() {
-            view! { <button on:click=move |_| resume.update(|count| *count += 1)>"Resume live updates"</button> }.into_any()
+            view! { <button on:click=move |_| resume.run(())>"Resume live updates"</button> }
+                .into_any()
         } else {
             view! { <Show when=move || loaded.get() != 0><LivePin is_following=Signal::stored(true) freshness loaded/></Show> }
                 .into_any()

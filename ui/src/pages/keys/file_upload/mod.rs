@@ -10,12 +10,12 @@ use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::pages::keys::changes::parent;
 use leptos::html::Input;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 
 use super::KeysContext;
 use super::file_selection::Selection;
 use super::plan::PlanDialog;
 use crate::components::{ConfirmContext, Menu, result_view};
+use crate::submit::use_submit;
 
 /// Menu with the pickers. While it is mounted, the whole window also accepts dropped files and folders.
 #[component]
@@ -23,17 +23,16 @@ pub(super) fn UploadMenu() -> impl IntoView {
     let url = expect_context::<KeysContext>().url;
     let (confirm, dialog): (ConfirmContext, PlanDialog) = (expect_context(), expect_context());
     let accept = move |selected: Result<Selection, ApiError>| {
-        // `None` if the page was left while a dropped folder was being listed.
-        let Some(url) = url.try_get_untracked() else {
-            return;
-        };
-
         let problem = match selected {
             Ok(selection) if selection.files.is_empty() => {
                 "There are no files, apart from any whose names start with a dot.".to_owned()
             }
             Ok(selection) => {
-                return confirm.open(destination_form(dialog, parent(&url.prefix), selection));
+                return confirm.open(destination_form(
+                    dialog,
+                    parent(&url.get_untracked().prefix),
+                    selection,
+                ));
             }
             Err(failure) => sentence(&failure.message),
         };
@@ -42,8 +41,12 @@ pub(super) fn UploadMenu() -> impl IntoView {
         confirm.show_result("Nothing was uploaded".to_owned(), result_view(message));
     };
 
+    let listing = use_submit();
     browser::on_drop(move |dropped| {
-        spawn_local(async move { accept(dropped.list().await.map(Selection::new)) })
+        listing.restart(async move {
+            accept(dropped.list().await.map(Selection::new));
+            Ok(())
+        });
     });
     let picked = move |event: leptos::ev::Event| {
         accept(Ok(Selection::new(browser::take_picked(&event_target(

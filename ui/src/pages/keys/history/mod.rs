@@ -4,17 +4,18 @@
 
 mod search;
 
+use std::sync::Arc;
+
 use kvorum_admin_api::{ChangeKind, KeyHistory, KeySummary, KeyVersion, format};
 use kvorum_ui_logic::keys_url::KeysUrl;
 use kvorum_ui_logic::pages::keys::rows::preview;
 use leptos::prelude::*;
 
 use super::KeysContext;
-use super::follow::reload_counter;
 use super::version_diff::DiffBody;
-use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{ErrorView, Skeleton, Timestamp, author_badge};
+use crate::loader::use_loader;
 use crate::{api, time_zone};
 use search::BackupSearch;
 
@@ -24,12 +25,6 @@ const LIMITS: [i64; 2] = [50, 500];
 #[component]
 pub(super) fn HistorySection(params: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoView {
     let context: KeysContext = expect_context();
-    let changed = reload_counter(move || {
-        (
-            context.refresh.get(),
-            context.selected.with(|selected| selected.last_change),
-        )
-    });
 
     let limit = RwSignal::new(LIMITS[0]);
     // For a page of older changes, its key and the revision before which it starts.
@@ -42,10 +37,14 @@ pub(super) fn HistorySection(params: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoV
             .map(|(_, before)| before);
         (key, before, limit.get())
     });
-    let state = use_async_value(request, changed, move |(key, before, limit)| async move {
-        api::history(&key, before, limit).await
-    });
-    let first = Memo::new(move |_| state.with(|state| state.value.clone()));
+    let state = use_loader(
+        move || request.get(),
+        move |(key, before, limit)| async move { api::history(&key, before, limit).await },
+    );
+    state
+        .after_edits()
+        .reload_on(move || context.selected.read().last_change);
+    let first = Memo::new(move |_| state.get().map(Arc::unwrap_or_clone));
     let search = BackupSearch::follow(first, limit);
     let history = Memo::new(move |_| {
         let mut history = first.get().unwrap_or_default();
@@ -72,23 +71,17 @@ pub(super) fn HistorySection(params: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoV
         }));
     };
     let is_older_page = Memo::new(move |_| request.with(|(_, before, _)| before.is_some()));
-    let footer = move || {
-        let (has_value, failure) =
-            state.with(|state| (state.value.is_some(), state.failure.clone()));
-        match failure {
-            _ if has_value => history.with(|history| {
-                let is_full = history.is_truncated || search.is_full(history, limit.get());
-                if is_full {
-                    view! { <button on:click=show_older>"Show older changes"</button> }.into_any()
-                } else {
-                    search.view(history)
-                }
-            }),
-            Some(failure) => {
-                view! { <ErrorView failure refresh=changed latest=String::new()/> }.into_any()
+    let footer = move || match state.status.failure.get() {
+        _ if first.read().is_some() => history.with(|history| {
+            let is_full = history.is_truncated || search.is_full(history, limit.get());
+            if is_full {
+                view! { <button on:click=show_older>"Show older changes"</button> }.into_any()
+            } else {
+                search.view(history)
             }
-            None => view! { <Skeleton lines=3/> }.into_any(),
-        }
+        }),
+        Some(failure) => view! { <ErrorView failure reload=state.status.reload/> }.into_any(),
+        None => view! { <Skeleton lines=3/> }.into_any(),
     };
     let gaps = move || {
         let gaps = history.with(|history| history.past.gaps.clone());
@@ -218,7 +211,7 @@ fn Details(
     let params = Memo::new(move |_| ((key.clone(), shown), context.is_revealed()));
     let earlier = (revision > compacted).then_some(revision - 1).or(previous);
     let diff = match earlier {
-        Some(revision) => view! { <DiffBody params revision reload=context.refresh/> }.into_any(),
+        Some(revision) => view! { <DiffBody params revision/> }.into_any(),
         None => {
             view! { <p class="empty-text">"The version before this one has been compacted."</p> }
                 .into_any()

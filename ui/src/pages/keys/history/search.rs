@@ -3,10 +3,10 @@
 use kvorum_admin_api::past::{PastEnd, PastSearch};
 use kvorum_admin_api::{ByteString, ChangeKind, KeyHistory};
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 
 use crate::api;
 use crate::components::Timestamp;
+use crate::submit::use_submit;
 
 /// The pages of a history that follow the first one, from the backups.
 #[derive(Clone, Copy)]
@@ -49,23 +49,18 @@ impl BackupSearch {
                 Some(found) => Some((key, found.next?)),
             })
         });
+        let pages = use_submit();
         Effect::new(move || {
             let Some((key, before)) = request.get() else {
-                return;
+                return pages.cancel();
             };
-            spawn_local(async move {
+            pages.restart(async move {
                 let page = api::history(&key, Some(before), limit.get_untracked()).await;
-                if request.try_get_untracked().flatten().as_ref() == Some(&(key.clone(), before)) {
-                    let page = page.unwrap_or_else(|error| failed_page(&key, error.message));
-                    let oldest = page.versions.last().map(|oldest| oldest.revision);
-                    let is_repeated = first.with_untracked(|first| {
-                        first
-                            .as_ref()
-                            .and_then(|first| Some(first.versions.last()?.revision))
-                            == oldest
-                    });
-                    search.add(page, is_repeated);
-                }
+                let page = page.unwrap_or_else(|error| failed_page(&key, error.message));
+                let oldest = |page: &KeyHistory| Some(page.versions.last()?.revision);
+                let is_repeated = first.read_untracked().as_ref().and_then(oldest) == oldest(&page);
+                search.add(page, is_repeated);
+                Ok(())
             });
         });
         search

@@ -20,6 +20,8 @@ use web_sys::File;
 use super::file_selection::Selection;
 use super::requests;
 use crate::components::{Dialog, Skeleton};
+use crate::loader::use_edits;
+use crate::submit::use_submit;
 use crate::{api, time_zone};
 use job::{ImportSource, Job, Prepared};
 
@@ -50,12 +52,12 @@ pub(super) struct PlanDialog {
     /// Keys that the user has left out. They stay so when the preview is repeated.
     excluded: RwSignal<Vec<ByteString>>,
     progress: RwSignal<Option<BulkChange>>,
-    /// Incremented when keys may have changed.
-    refresh: RwSignal<u32>,
+    /// Notified when keys may have been written.
+    pub(super) written: Trigger,
 }
 
 impl PlanDialog {
-    pub(super) fn provide(refresh: RwSignal<u32>) -> Self {
+    pub(super) fn provide() -> Self {
         let dialog = Self {
             is_open: RwSignal::new(false),
             job: RwSignal::new(None),
@@ -65,8 +67,14 @@ impl PlanDialog {
             attempt: StoredValue::new(0),
             excluded: RwSignal::default(),
             progress: RwSignal::new(None),
-            refresh,
+            written: Trigger::new(),
         };
+        let edits = use_edits();
+        Effect::watch(
+            move || dialog.written.track(),
+            move |(), _, _| edits.notify(),
+            false,
+        );
         provide_context(dialog);
         dialog
     }
@@ -165,7 +173,7 @@ impl PlanDialog {
         self.run(Phase::Writing(plan.select(&excluded).keys), async move {
             let started = prepared.apply(plan.expected_revision, excluded).await;
             let ended = async { self.follow(started?).await }.await;
-            let _ = self.refresh.try_update(|count| *count += 1);
+            self.written.notify();
             Ok(Phase::Ended(Box::new(ended?), remainder))
         });
         if is_import {
@@ -298,10 +306,11 @@ impl PlanDialog {
                 format::count(total)
             )
         };
+        let request = use_submit();
         let stop = move |_| {
             if let Some(change) = self.progress.get_untracked() {
                 // The operation's status shows whether this had an effect.
-                spawn_local(async move { drop(requests::stop(change.number).await) });
+                request.send(async move { requests::stop(change.number).await.map(drop) });
             }
         };
 

@@ -1,4 +1,4 @@
-//! Declarative forms. One component renders all of them, which keeps the bundle small.
+//! Declarative forms. One component renders all of them.
 //!
 //! ```ignore
 //! fn add_target() -> Form {
@@ -21,7 +21,7 @@
 //!     <PageHeader title="Targets" help="Where backups are stored.">
 //!         <PrimaryLink label="Add target" href="/targets?add=1"/>
 //!     </PageHeader>
-//!     <ConfirmDialog confirm refresh/>
+//!     <ConfirmDialog confirm/>
 //! }
 //! ```
 //!
@@ -32,6 +32,8 @@ use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+
+use kvorum_settings::cluster_setting;
 
 use crate::api::ApiError;
 use crate::components::dialogs::confirm::{Confirmation, ResultView};
@@ -115,6 +117,8 @@ pub enum FieldKind {
 #[derive(Clone, Debug)]
 pub struct FormField {
     pub name: &'static str,
+    /// The cluster setting that the field edits, if any. By default, the one with its name.
+    setting: &'static str,
     pub label: String,
     pub kind: FieldKind,
     pub hint: String,
@@ -132,6 +136,7 @@ impl FormField {
     fn new(name: &'static str, label: &str, kind: FieldKind) -> Self {
         Self {
             name,
+            setting: name,
             label: label.to_owned(),
             kind,
             hint: String::new(),
@@ -222,6 +227,12 @@ impl FormField {
     /// Sets the HTML `autocomplete` attribute.
     pub fn autocomplete(mut self, autocomplete: &'static str) -> Self {
         self.autocomplete = autocomplete;
+        self
+    }
+
+    /// Names the cluster setting that the field edits, for [`Form::with_labels`].
+    pub fn setting(mut self, name: &'static str) -> Self {
+        self.setting = name;
         self
     }
 
@@ -320,6 +331,16 @@ impl Form {
         })
     }
 
+    /// Replaces the name of a rejected setting in an error with the label of its field.
+    pub fn with_labels(&self, mut error: ApiError, values: &FormValues) -> ApiError {
+        let shown = self.fields.iter().filter(|field| field.is_shown(values));
+        for field in shown.filter(|field| cluster_setting(field.setting).is_some()) {
+            let (name, label) = (format!("{}:", field.setting), format!("{}:", field.label));
+            error.message = error.message.replacen(&name, &label, 1);
+        }
+        error
+    }
+
     /// Sets the text below the title.
     pub fn text(mut self, text: &str) -> Self {
         text.clone_into(&mut self.text);
@@ -381,7 +402,33 @@ impl Form {
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use kvorum_settings::{BACKUP_RETENTION, BACKUP_TARGET};
+
     use super::*;
+
+    #[test]
+    fn errors_name_the_field_of_a_setting() {
+        let fields = vec![
+            FormField::text("name", "Username"),
+            FormField::text("bucket", "Bucket")
+                .setting(BACKUP_TARGET)
+                .shown_if("name", &["s3"]),
+            FormField::text("directory", "Directory").setting(BACKUP_TARGET),
+            FormField::text(BACKUP_RETENTION, "Retention"),
+        ];
+        let form = Form::new("", "", fields, |_| async { Ok(FormOutcome::Close) });
+        let shown = |text| {
+            form.with_labels(ApiError::invalid_input(text), &FormValues::default())
+                .message
+        };
+
+        assert_eq!(shown("backup-retention: too short"), "Retention: too short");
+        assert_eq!(
+            shown("backup-target: not allowed"),
+            "Directory: not allowed"
+        );
+        assert_eq!(shown("invalid name: empty"), "invalid name: empty");
+    }
 
     fn form(kind: &str) -> Form {
         let fields = vec![

@@ -3,7 +3,6 @@
 use std::cmp::Ordering;
 
 use crate::components::tables::data_tables::{Cell, TableRow};
-use crate::sort::sort_by;
 
 /// Sort column and direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +43,7 @@ pub fn visible_ids(rows: &[TableRow], filter: &str, sort: Option<Sort>) -> Vec<S
 
     // Cells without a value come last in both directions.
     let is_descending = sort.is_some_and(|sort| sort.is_descending);
-    sort_by(&mut rows, |(a, _), (b, _)| match (a, b) {
+    rows.sort_by(|(a, _), (b, _)| match (a, b) {
         (Some(a), Some(b)) if is_descending => compare(b, a),
         (Some(a), Some(b)) => compare(a, b),
         _ => a.is_none().cmp(&b.is_none()),

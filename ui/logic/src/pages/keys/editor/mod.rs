@@ -29,50 +29,36 @@ pub struct Conflict {
 #[derive(Clone, Debug, Default)]
 pub struct Editor {
     pub step: EditorStep,
-    pub is_busy: bool,
-    pub failure: Option<ApiError>,
-    attempts: Attempts,
+    /// What a save must know of the earlier ones.
+    pub attempts: Attempts,
 }
 
 impl Editor {
-    /// Starts a save, and returns what it must know of the earlier ones. `None` while another one is running.
-    pub fn start_save(&mut self) -> Option<Attempts> {
-        if self.is_busy {
-            return None;
-        }
-
-        self.is_busy = true;
-        self.failure = None;
-        Some(self.attempts.clone())
-    }
-
     /// Ends the save of `value`. After an error, the step stays, so that it can be repeated.
+    ///
+    /// # Errors
+    /// Returns the error of `result`.
     pub fn finish_save(
         &mut self,
         attempts: Attempts,
         value: Vec<u8>,
         result: Result<SaveOutcome, ApiError>,
-    ) {
-        self.is_busy = false;
+    ) -> Result<(), ApiError> {
         self.attempts = attempts;
-
-        match result {
-            Ok(SaveOutcome::Saved) => self.step = EditorStep::Saved,
-            Ok(SaveOutcome::Conflict(theirs, author)) => {
-                self.step = EditorStep::Conflict(Conflict {
-                    theirs,
-                    author,
-                    ours: value,
-                });
-            }
-            Err(error) => self.failure = Some(error),
-        }
+        self.step = match result? {
+            SaveOutcome::Saved => EditorStep::Saved,
+            SaveOutcome::Conflict(theirs, author) => EditorStep::Conflict(Conflict {
+                theirs,
+                author,
+                ours: value,
+            }),
+        };
+        Ok(())
     }
 
     /// Leaves a conflict. The edit keeps its base, so the next save meets the conflict again.
     pub fn continue_editing(&mut self) {
         self.step = EditorStep::Write;
-        self.failure = None;
     }
 }
 
@@ -83,16 +69,12 @@ mod tests {
     #[test]
     fn failed_overwrite_stays_at_the_conflict() {
         let mut editor = Editor::default();
-        let attempts = editor.start_save().expect("nothing is running");
-        assert!(editor.start_save().is_none());
-        let conflict = SaveOutcome::Conflict(Version::default(), None);
-        editor.finish_save(attempts, b"ours".to_vec(), Ok(conflict));
-
-        let attempts = editor.start_save().expect("nothing is running");
-        editor.finish_save(attempts, b"ours".to_vec(), Err(ApiError::unreachable()));
-        assert!(matches!(editor.step, EditorStep::Conflict(_)) && editor.failure.is_some());
+        let mut finish = |result| editor.finish_save(Attempts::default(), b"ours".to_vec(), result);
+        assert!(finish(Ok(SaveOutcome::Conflict(Version::default(), None))).is_ok());
+        assert!(finish(Err(ApiError::unreachable())).is_err());
+        assert!(matches!(editor.step, EditorStep::Conflict(_)));
 
         editor.continue_editing();
-        assert_eq!((editor.step, editor.failure), (EditorStep::Write, None));
+        assert_eq!(editor.step, EditorStep::Write);
     }
 }
