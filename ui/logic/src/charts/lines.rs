@@ -390,11 +390,6 @@ impl<'a> Members<'a> {
     }
 }
 
-/// Returns a member's name, or its ID if it has never started.
-pub fn member_name<T>(report: &MemberReport<T>) -> String {
-    report.label()
-}
-
 /// Returns `true` if a member whose latest point has this timestamp was offline at the end of the range.
 pub(super) fn is_offline(history: &HistoryResponse, latest_unix_s: u64) -> bool {
     history.end_unix_s > latest_unix_s + u64::from(history.step_s) + DELAY_S

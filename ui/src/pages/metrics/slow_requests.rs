@@ -43,7 +43,7 @@ pub(super) fn SlowRequests() -> impl IntoView {
 fn table(slow: &SlowRequestList) -> AnyView {
     if slow.is_empty() {
         return view! {
-            <p class="muted">"None is recorded for this range. A member keeps its last 100 slow reads and 100 slow writes until it restarts."</p>
+            <p class="muted">"None is recorded for this range. A member keeps up to 100 slow reads and 100 slow writes until it restarts."</p>
         }
         .into_any();
     }

@@ -4,7 +4,6 @@ use kvorum_admin_api::queries::LogQuery;
 use kvorum_admin_api::{LogPage, MemberId, MemberReport, MemberResponse};
 
 use crate::charts::history::missing;
-use crate::charts::lines::member_name;
 
 /// Maximum number of retained lines. The download must fit into a data URL, which is limited to 2 MiB.
 const LINES_MAX: usize = 1000;
@@ -59,7 +58,7 @@ impl LogLines {
         self.missing = missing;
 
         for report in reports {
-            let name = member_name(&report);
+            let name = report.label();
             let MemberResponse::Report(page) = report.response else {
                 continue;
             };

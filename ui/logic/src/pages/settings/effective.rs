@@ -3,7 +3,6 @@
 use kvorum_admin_api::{MemberReport, SettingReport, format};
 
 use crate::charts::history::missing;
-use crate::charts::lines::member_name;
 use crate::components::tables::data_tables::{Cell, DataTable, TableRow};
 
 /// Filter for explicitly configured settings.
@@ -66,7 +65,7 @@ fn merge(reports: &[MemberReport<Vec<SettingReport>>]) -> Vec<ClusterSetting<'_>
     let mut settings: Vec<ClusterSetting<'_>> = Vec::new();
     for report in reports {
         for setting in report.report().into_iter().flatten() {
-            let entry = (member_name(report), setting);
+            let entry = (report.label(), setting);
             let is_same = |known: &&mut ClusterSetting<'_>| known.0[0].1.name == setting.name;
             match settings.iter_mut().find(is_same) {
                 Some(known) => known.0.push(entry),
