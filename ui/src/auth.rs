@@ -34,6 +34,8 @@ pub(crate) struct AuthContext {
     pub(crate) wants_sign_in: RwSignal<bool>,
     /// Whether this tab has not had a session yet.
     fresh: StoredValue<bool>,
+    /// Timer that repeats a failed request for the state.
+    retry: StoredValue<Option<TimeoutHandle>>,
 }
 
 impl AuthContext {
@@ -45,6 +47,7 @@ impl AuthContext {
             expired: RwSignal::new(false),
             wants_sign_in: RwSignal::new(false),
             fresh: StoredValue::new(true),
+            retry: StoredValue::new(None),
         };
         provide_context(auth);
         api::on_session_doubt(move |doubt| auth.on_session_doubt(doubt));
@@ -69,6 +72,7 @@ impl AuthContext {
 
     /// Refetches the session state.
     pub(crate) fn refresh(self) {
+        self.retry.get_value().iter().for_each(TimeoutHandle::clear);
         spawn_local(async move {
             match api::call(endpoints::GetSession, &SessionQuery::default()).await {
                 Ok(state) => self.set_status(AuthStatus::Known(state)),
@@ -76,7 +80,9 @@ impl AuthContext {
                 Err(_) if matches!(*self.status.read_untracked(), AuthStatus::Known(_)) => {}
                 Err(failure) => {
                     self.set_status(AuthStatus::Failed(failure));
-                    set_timeout(move || self.refresh(), RETRY_DELAY);
+                    self.retry.set_value(
+                        set_timeout_with_handle(move || self.refresh(), RETRY_DELAY).ok(),
+                    );
                 }
             }
         });
@@ -119,6 +125,7 @@ impl AuthContext {
                     self.status.set(AuthStatus::Known(state));
                     self.expired.set(false);
                 }
+                // Not repeated, because the session would reappear on a screen that its user has left.
                 Err(failure) => self.status.set(AuthStatus::Failed(failure)),
             }
         });

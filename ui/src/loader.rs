@@ -89,10 +89,8 @@ where
     let last = RwSignal::new(LastResponse::default());
     // The parameters and the round of the latest response. Each reload starts a round.
     let (answered, round) = (RwSignal::new(None::<(P, u32)>), RwSignal::new(0));
-    let restart = Trigger::new();
 
     Effect::new(move || {
-        restart.track();
         let params = params.get();
         let requested = params.clone();
         let resource = LocalResource::new(move || {
@@ -125,7 +123,7 @@ where
         round,
         reload: Callback::new(move |()| round.update(|round| *round = round.wrapping_add(1))),
     };
-    restart_after_outage(status, restart);
+    retry_after_outage(status);
 
     let last = Memo::new_with_compare(
         move |_| Some(Arc::clone(&last.read().success.as_ref()?.0)),
@@ -145,20 +143,13 @@ fn address<T>(response: &Option<Arc<T>>) -> Option<*const T> {
     response.as_ref().map(Arc::as_ptr)
 }
 
-/// Starts over when the member responds again, if the request has failed or may be waiting on a dead connection.
-fn restart_after_outage(status: LoadStatus, restart: Trigger) {
+/// Repeats a failed request when the member responds again.
+fn retry_after_outage(status: LoadStatus) {
     let connection = use_live().connection;
-    Effect::new(move |before: Option<ConnectionStatus>| {
-        let now = connection.get();
-        let was_lost = matches!(
-            before,
-            Some(ConnectionStatus::Stale | ConnectionStatus::Reconnecting)
-        );
-        let is_unanswered = || status.is_loading.get() || status.failure.read().is_some();
-        if was_lost && now == ConnectionStatus::Live && untrack(is_unanswered) {
-            restart.notify();
+    Effect::new(move || {
+        if connection.get() == ConnectionStatus::Live && status.failure.read_untracked().is_some() {
+            status.reload.run(());
         }
-        now
     });
 }
 

@@ -30,7 +30,7 @@ use serde::de::DeserializeOwned;
 use wasm_bindgen::closure::Closure;
 use wasm_bindgen::{JsCast, JsValue};
 use wasm_bindgen_futures::JsFuture;
-use web_sys::{EventSource, File, MessageEvent};
+use web_sys::{AbortController, EventSource, File, MessageEvent};
 
 use crate::polling::{self, use_hidden};
 
@@ -201,7 +201,9 @@ thread_local! {
     static ON_DOUBT: RefCell<Option<DoubtHandler>> = const { RefCell::new(None) };
     /// Open event stream.
     static STREAM: RefCell<Option<EventSource>> = const { RefCell::new(None) };
-    /// Whether the event stream should be open.
+    /// Timer that opens the stream again after the server has rejected it.
+static REOPEN: Cell<Option<TimeoutHandle>> = const { Cell::new(None) };
+/// Whether the event stream should be open.
     static SUBSCRIBED: Cell<bool> = const { Cell::new(false) };
     /// Whether a request that ends the session is in flight.
     static PAUSED: ArcRwSignal<bool> = ArcRwSignal::new(false);
@@ -221,14 +223,14 @@ pub(crate) async fn call<E: Endpoint<Response: DeserializeOwned>>(
     endpoint: E,
     request: &E::Request,
 ) -> Result<E::Response, ApiError> {
-    let request = if const { matches!(E::ROUTE.input, Input::Get) } {
-        Request::get(&endpoint.url(request)).build()
-    } else {
-        // Serializing these types cannot fail. If it did, the server would reject the empty body.
-        let body = serde_json::to_string(request).unwrap_or_default();
-        post(&endpoint.url(request), &body.into())
-    };
-    parse_json(&send(request).await?)
+    let url = endpoint.url(request);
+    if const { matches!(E::ROUTE.input, Input::Get) } {
+        return parse_json(&read(&url, const { E::ROUTE.timeout_s }).await?);
+    }
+
+    // Serializing these types cannot fail. If it did, the server would reject the empty body.
+    let body = serde_json::to_string(request).unwrap_or_default();
+    parse_json(&send(post(&url, &body.into())).await?)
 }
 
 /// Sends a request of which only the success matters.
@@ -291,6 +293,18 @@ async fn send(request: Result<Request, gloo_net::Error>) -> Result<String, ApiEr
     let unreachable = |_| ApiError::unreachable();
     let response = request.map_err(unreachable)?.send().await;
     read_body(response.map_err(unreachable)?).await
+}
+
+/// Like [`send`], for a `GET`. A connection can die silently, and the next poll waits for this one, so it fails if the response
+/// has not begun after twice the endpoint's timeout. The margin is for the browser's own queue.
+async fn read(url: &str, timeout_s: u64) -> Result<String, ApiError> {
+    let abort = AbortController::new().map_err(|_| ApiError::unreachable())?;
+    let request = Request::get(url).abort_signal(Some(&abort.signal()));
+    let timer = set_timeout_with_handle(move || abort.abort(), Duration::from_secs(2 * timeout_s));
+
+    let response = request.send().await;
+    timer.iter().for_each(TimeoutHandle::clear);
+    read_body(response.map_err(|_| ApiError::unreachable())?).await
 }
 
 /// Returns the body of a successful response, or the error of a failed one.
@@ -368,6 +382,7 @@ pub(crate) fn unsubscribe() {
 }
 
 fn close() {
+    REOPEN.take().iter().for_each(TimeoutHandle::clear);
     if let Some(stream) = STREAM.take() {
         stream.close();
     }
@@ -416,7 +431,7 @@ fn open(live: RwSignal<LiveState>) {
             leptos::task::spawn_local(async {
                 stream_error(EVENTS).await;
             });
-            set_timeout(move || open(live), REOPEN_AFTER);
+            REOPEN.set(set_timeout_with_handle(move || open(live), REOPEN_AFTER).ok());
         }
     });
 
@@ -431,9 +446,8 @@ fn open(live: RwSignal<LiveState>) {
     on_open.forget();
     on_message.forget();
     on_error.forget();
-    if let Some(previous) = STREAM.replace(Some(source)) {
-        previous.close();
-    }
+    close();
+    STREAM.set(Some(source));
 }
 
 /// Returns the browser's clock as Unix time in milliseconds.

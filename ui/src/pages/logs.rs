@@ -78,6 +78,11 @@ impl LogState {
 
     /// Sets the clicked link's target to a data URL that contains the lines.
     fn download(self, event: &MouseEvent) {
+        // The lines are still those of the previous filter.
+        if untrack(|| self.status.is_outdated.get() || self.status.requested_ms.get().is_none()) {
+            return event.prevent_default();
+        }
+
         let text = self.lines.with_untracked(LogLines::to_text);
         let text = base64::encode(text.as_bytes());
         let href = format!("data:text/plain;charset=utf-8;base64,{text}");

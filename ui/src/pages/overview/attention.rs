@@ -163,7 +163,7 @@ pub(super) fn AttentionDialog(state: Attention) -> impl IntoView {
     let restore_button = move |(name, subject): (CheckName, String)| {
         let title = untrack(|| state.find(name, &subject)).title;
         let label = format!("Show advice: {title}");
-        view! { <button aria-label=label on:click=move |_| state.set_dismissed(name, false)>{title}</button> }
+        view! { <button aria-label=label disabled=state.dismissal.is_busy on:click=move |_| state.set_dismissed(name, false)>{title}</button> }
     };
     let dismissed_line = move || {
         let keys = dismissed.get();
@@ -235,7 +235,7 @@ fn Item(state: Attention, name: CheckName, subject: String) -> impl IntoView {
             <div class="attention-actions">
                 {move || remedy.get().and_then(|remedy| remedy_view(state, remedy))}
                 <Show when=move || state.is_root.get() && (name.is_dismissible() || name == CheckName::ForcedRecovery)>
-                    <button class="ghost" on:click=move |_| state.set_dismissed(name, true)>"Dismiss"</button>
+                    <button class="ghost" disabled=state.dismissal.is_busy on:click=move |_| state.set_dismissed(name, true)>"Dismiss"</button>
                 </Show>
             </div>
         </li>

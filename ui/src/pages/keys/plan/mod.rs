@@ -47,7 +47,8 @@ pub(super) struct PlanDialog {
     /// Whether the job's option is set.
     option: RwSignal<bool>,
     phase: RwSignal<Phase>,
-    /// Number of the latest request. The responses to earlier ones are discarded.
+    /// Number of the latest request. The responses to earlier ones are discarded. A `Submit` would also drop a write that has
+    /// not been sent yet.
     attempt: StoredValue<u32>,
     /// Keys that the user has left out. They stay so when the preview is repeated.
     excluded: RwSignal<Vec<ByteString>>,
