@@ -78,7 +78,7 @@ export async function checkHistory(browser, base, out) {
       await heading(name).waitFor();
       await page.getByText("No data from c: no response.").first().waitFor();
       await page.waitForFunction(() => !document.querySelector(".skeleton"));
-      expect((await page.getByText("No data from c").count()) === 1, `${name} repeats the notice`);
+      expect((await page.getByText(/No data from c/).count()) === 1, `${name} repeats the notice`);
     }
   });
 
