@@ -417,7 +417,13 @@ pub(super) const RULES: &[Rule] = &[
         krate: "kvorum-ui-logic",
         workspace: &["kvorum-admin-api", "kvorum-settings"],
         // No browser crates: its tests run on the host.
-        only: Some(&["serde", "serde_json", "similar", "thiserror"]),
+        only: Some(&[
+            "form_urlencoded",
+            "serde",
+            "serde_json",
+            "similar",
+            "thiserror",
+        ]),
         deny_direct: &[],
         deny_transitive: &["redb", "raft"],
     },
