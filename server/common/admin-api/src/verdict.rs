@@ -69,7 +69,7 @@ impl Finding {
             return self;
         }
 
-        let text = format!("{} There is no data from {}.", self.text, names.join(", "));
+        let text = format!("{} Data from {} is missing.", self.text, names.join(", "));
         self.verdict.max(Verdict::Unknown).because(text)
     }
 }

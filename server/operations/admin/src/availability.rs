@@ -216,11 +216,13 @@ pub async fn report(admin: &Admin) -> Option<Availability> {
     let pauses = all_pauses(admin, &testimony);
     let mut availability = merge_availability(&testimony, pauses, &host_names(admin))?;
 
-    let (since_ms, restored_ms) = (availability.since_unix_ms, restored_unix_ms(admin));
-    availability.rejections = rejected_writes::recorded(&admin.member);
-    availability.rejections.retain(|rejection| {
-        rejection.start_unix_ms >= restored_ms && rejection.period(u64::MAX).1 >= since_ms
-    });
+    let restored_ms = restored_unix_ms(admin);
+    for mut rejection in rejected_writes::recorded(admin) {
+        if rejection.period(u64::MAX).1 >= restored_ms.max(availability.since_unix_ms) {
+            rejection.start_unix_ms = rejection.start_unix_ms.max(restored_ms);
+            availability.rejections.push(rejection);
+        }
+    }
     Some(availability)
 }
 

@@ -13,6 +13,8 @@ use kvorum_member::{MemberHandle, Record};
 use kvorum_proto::etcdserverpb::AlarmType;
 use kvorum_telemetry::history::availability::PAUSES_MAX;
 
+use crate::context::Admin;
+
 /// The periods, oldest first. Only the last one can be open.
 const RECORD: Record<Vec<WriteRejection>> = Record::json("rejected-writes");
 /// A period that begins within this many milliseconds of the end of the previous one continues it.
@@ -42,20 +44,39 @@ impl Duty for RejectionRecorder {
 }
 
 /// Returns the recorded periods, oldest first. If the record is unreadable, which the duty reports, there are none.
-pub(crate) fn recorded(member: &MemberHandle) -> Vec<WriteRejection> {
-    let periods = RECORD.get(&member.console());
-    periods.ok().flatten().unwrap_or_default()
+pub(crate) fn recorded(admin: &Admin) -> Vec<WriteRejection> {
+    let member = &admin.member;
+    if member.feature_level().level >= FeatureLevel::V0_7 {
+        return RECORD
+            .get(&member.console())
+            .ok()
+            .flatten()
+            .unwrap_or_default();
+    }
+
+    // Without the record, only an alarm that is still active is known.
+    let checks = admin.overview().checks;
+    let alarm = checks
+        .iter()
+        .find(|check| check.name == CheckName::Alarm && check.severity.is_alert());
+    let mut periods = Vec::new();
+    if let Some(alarm) = alarm {
+        observe(&mut periods, reason(member), alarm.since_unix_ms);
+    }
+    periods
 }
 
 /// Returns why writes are rejected now. Full disks are an outage.
 fn reason(member: &MemberHandle) -> Option<&'static str> {
     let alarms = member.status().alarms;
     let is_raised = |kind| alarms.iter().any(|alarm| alarm.alarm() == kind);
+    // A member that is too small fails the same check, but the writes continue.
     let is_index_full = || {
+        let too_small = member.cluster().too_small_members();
         let mut checks = member.local_checks().failing().into_iter();
         checks.any(|check| {
             check.name == CheckName::MemoryLimit && check.severity == CheckSeverity::Critical
-        })
+        }) && !too_small.contains(&member.identity().member_id)
     };
 
     if is_raised(AlarmType::Corrupt) {

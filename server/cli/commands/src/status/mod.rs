@@ -290,7 +290,13 @@ fn describe_size(store: &StoreStatus) -> String {
 fn describe_finding(subject: &str, finding: Option<&Finding>) -> String {
     let describe = |Finding { verdict, text }: &Finding| {
         let text = escape_for_terminal(text);
-        format!("{subject} ({}): {text}\n", verdict.word())
+        // Only a health check is a warning, which decides the exit code.
+        let word = if verdict.is_bad() {
+            "bad"
+        } else {
+            verdict.word()
+        };
+        format!("{subject} ({word}): {text}\n")
     };
     finding.map(describe).unwrap_or_default()
 }

@@ -1,7 +1,7 @@
 //! Whether writes are slow, and why: the CPU, the disk, the network, or the clients' load.
 //!
-//! Each interval with slow writes is explained on its own, and the most frequent explanation wins. The order of the causes
-//! matters: load starves the CPU, and a starved CPU lengthens every fsync and every round trip.
+//! Each interval whose writes account for the p99 is explained on its own, and the most frequent explanation wins. The order of
+//! the causes matters: load starves the CPU, and a starved CPU lengthens every fsync and every round trip.
 
 use std::collections::BTreeMap;
 
@@ -75,6 +75,15 @@ pub fn diagnose(history: &HistoryResponse, selected: Option<MemberId>) -> Diagno
     };
 
     let (p99, threshold) = (format::millis(commit.p99_ms), threshold());
+    if commit.p99_ms <= SLOW_MS && is_blocked(&Vec::from_iter(served())) {
+        let text = format!(
+            "Requests have failed since the last write. The p99 of the earlier writes is {p99}."
+        );
+        return Diagnosis {
+            finding: Verdict::Unknown.because(text),
+            cause: None,
+        };
+    }
     if commit.p99_ms <= SLOW_MS {
         let text = format!("Writes are fast: their p99 is {p99}, and the threshold {threshold}.");
         return Diagnosis {
@@ -84,7 +93,9 @@ pub fn diagnose(history: &HistoryResponse, selected: Option<MemberId>) -> Diagno
     }
 
     let mut slow_ms: BTreeMap<u64, f64> = BTreeMap::new();
-    for point in served().filter(|point| p99_ms(point, Latency::Commit) > SLOW_MS) {
+    for point in
+        served().filter(|point| accounts_for(commit.p99_ms, p99_ms(point, Latency::Commit)))
+    {
         let highest = slow_ms.entry(point.unix_s).or_default();
         *highest = highest.max(p99_ms(point, Latency::Commit));
     }
@@ -117,18 +128,37 @@ pub fn diagnose(history: &HistoryResponse, selected: Option<MemberId>) -> Diagno
     }
 }
 
-/// Judges the disk of the `selected` member, or all disks. The history needs the series `Disk` and `Process`.
+/// Judges the disk of the `selected` member, or all disks. The history needs the series of [`diagnose`].
 #[must_use]
 pub fn disk_speed(history: &HistoryResponse, selected: Option<MemberId>) -> Finding {
+    let cause = diagnose(history, None).cause;
     let disks = served(history, selected).filter_map(|member| {
         let speed = DiskSpeed::of(points(member), history.step_s)?;
-        Some((speed.finding(&member.label()), speed.p99_ms))
+        let name = member.label();
+        let is_cause = cause == Some((Cause::Disk, name.clone()));
+        let finding = match speed.finding(&name) {
+            finding if is_cause && !finding.verdict.is_bad() => Verdict::Warning.because(format!(
+                "Writes are slow because they wait for the disk: the fsync p99 of {name} is {}.",
+                format::millis(speed.p99_ms)
+            )),
+            finding => finding,
+        };
+        Some((finding, speed.p99_ms))
     });
     let worst = disks.max_by(|a, b| a.0.verdict.cmp(&b.0.verdict).then(a.1.total_cmp(&b.1)));
 
-    let nothing = || Verdict::Unknown.because("No fsyncs were recorded.");
-    let finding = worst.map_or_else(nothing, |(finding, _)| finding);
-    finding.without(&missing(history, selected))
+    let Some((finding, _)) = worst else {
+        return Verdict::Unknown.because("No fsyncs were recorded.");
+    };
+
+    let mut unknown = missing(history, selected);
+    for member in served(history, selected) {
+        let has_fsyncs = points(member).iter().any(|point| point.sync.is_some());
+        if !has_fsyncs && !unknown.contains(&member.label()) {
+            unknown.push(member.label());
+        }
+    }
+    finding.without(&unknown)
 }
 
 /// The fsyncs of one member.
@@ -138,16 +168,24 @@ pub struct DiskSpeed {
     pub p99_ms: f64,
     /// True if the member was waiting for a CPU during most of the slow ones.
     pub is_cpu_starved: bool,
+    /// True if most of the slow ones are known to have waited for the disk.
+    pub is_disk_slow: bool,
 }
 
 impl DiskSpeed {
     /// Measures points of `step_s` seconds; `None` if they have no fsync.
     #[must_use]
     pub fn of(points: &[HistoryPoint], step_s: u32) -> Option<Self> {
-        let slow = (points.iter()).filter(|point| p99_ms(point, Latency::Fsync) > SLOW_MS);
+        let all_ms = Latency::Fsync.over(points, step_s.into())?.p99_ms;
+        let is_slow = |point: &&HistoryPoint| accounts_for(all_ms, p99_ms(point, Latency::Fsync));
+        let slow = points.iter().filter(is_slow);
         let starved = slow.clone().filter(|point| is_starved(point));
+        let of_disk = slow
+            .clone()
+            .filter(|point| disk_wait_ms(point, step_s) > Some(SLOW_MS));
         Some(Self {
-            p99_ms: Latency::Fsync.over(points, step_s.into())?.p99_ms,
+            p99_ms: all_ms,
+            is_disk_slow: 2 * of_disk.count() > slow.clone().count(),
             is_cpu_starved: 2 * starved.count() > slow.count(),
         })
     }
@@ -163,8 +201,12 @@ impl DiskSpeed {
             Verdict::Unknown.because(format!(
                 "The disk cannot be judged: {measured}, but that includes the wait for a starved CPU."
             ))
-        } else {
+        } else if self.is_disk_slow {
             Verdict::Warning.because(format!("Slow: {measured}."))
+        } else {
+            Verdict::Unknown.because(format!(
+                "The disk may be slow: {measured}, but these metrics do not show how much of that was a wait for a CPU."
+            ))
         }
     }
 }
@@ -214,15 +256,19 @@ impl<'a> Interval<'a> {
             Cause::Load => {
                 let (requests, bytes) = self.load();
                 let is_loaded = requests >= LOAD_REQUESTS_PER_S || bytes >= LOAD_BYTES_PER_S;
-                bytes >= BULK_BYTES_PER_S || (is_loaded && point.cpu_percent >= BUSY_PERCENT)
+                let is_busy = is_loaded && point.cpu_percent >= BUSY_PERCENT;
+                // Load does not excuse a slow disk, unless it is what fills the disk's bandwidth.
+                let is_overloaded = is_busy || bytes >= BULK_BYTES_PER_S;
+                is_overloaded
+                    && (point.written_bytes_per_s >= BULK_BYTES_PER_S
+                        || !self.shows(Cause::Disk, point))
             }
             Cause::Cpu => is_starved(point),
-            // Only a measured pressure rules out the CPU, and that of a long interval only for fsyncs that were slow throughout.
-            Cause::Disk => point.pressure.and(point.sync).is_some_and(|sync| {
-                let is_sharp = self.step_s <= SHARP_STEP_MAX_S;
-                explains(if is_sharp { sync.p99_ms } else { sync.p50_ms })
-            }),
-            Cause::Network => self.round_trip_ms(point).is_some_and(explains),
+            Cause::Disk => disk_wait_ms(point, self.step_s).is_some_and(explains),
+            Cause::Network => point
+                .pressure
+                .and(self.round_trip_ms(point))
+                .is_some_and(explains),
         }
     }
 
@@ -266,7 +312,7 @@ fn describe(cause: Cause, member: &Member, intervals: &[Interval<'_>]) -> String
             format::bytes(mean(&|interval, _| Some(interval.load().1)) as u64)
         ),
         Cause::Cpu => format!(
-            "The cause is the CPU: {name} waited for one {:.0} % of the time.",
+            "The cause is the CPU: {name} waited for a CPU {:.0} % of the time.",
             mean(&|_, point| Some(point.pressure?.cpu_percent))
         ),
         Cause::Disk => {
@@ -282,8 +328,38 @@ fn describe(cause: Cause, member: &Member, intervals: &[Interval<'_>]) -> String
     }
 }
 
+/// Returns `true` if an interval's latency is slow, and near the p99 of the range. Many intervals that are barely slow must not
+/// outvote the few that have caused that p99.
+fn accounts_for(range_p99_ms: f64, interval_ms: f64) -> bool {
+    interval_ms > SLOW_MS.max(range_p99_ms / 2.0)
+}
+
 fn threshold() -> String {
     format::plain(&format::millis(SLOW_MS))
+}
+
+/// Returns how long fsyncs are known to have waited for the disk, in milliseconds. Only a measured pressure rules out the CPU,
+/// and that of a long interval only for the typical fsync.
+fn disk_wait_ms(point: &HistoryPoint, step_s: u32) -> Option<f64> {
+    let sync = point
+        .pressure
+        .and(point.sync)
+        .filter(|_| !is_starved(point))?;
+    let is_sharp = step_s <= SHARP_STEP_MAX_S;
+    Some(if is_sharp { sync.p99_ms } else { sync.p50_ms })
+}
+
+/// Returns `true` if requests have timed out or found no leader since the last write. Such a write is in no latency.
+fn is_blocked(points: &[&HistoryPoint]) -> bool {
+    let latest = |matches: fn(&HistoryPoint) -> bool| {
+        let matching = points.iter().filter(|point| matches(point));
+        matching.map(|point| point.unix_s).max()
+    };
+    let has_failures = |point: &HistoryPoint| {
+        let mut errors = point.errors.iter();
+        errors.any(|error| matches!(error.name(), "DeadlineExceeded" | "Unavailable"))
+    };
+    latest(has_failures) >= latest(|point| point.commit.is_some())
 }
 
 fn is_starved(point: &HistoryPoint) -> bool {

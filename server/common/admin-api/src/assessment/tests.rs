@@ -3,8 +3,8 @@
 use super::slowness::{Cause, diagnose, disk_speed};
 use super::space;
 use crate::{
-    DiskReport, Finding, Forecast, HistoryPoint, HistoryResponse, LatencyQuantiles, MemberId,
-    MemberReport, MemberResponse, Pressure, RoundTrip, SpaceSample, Verdict,
+    DiskReport, ErrorRate, Finding, Forecast, HistoryPoint, HistoryResponse, LatencyQuantiles,
+    MemberId, MemberReport, MemberResponse, Pressure, RoundTrip, SpaceSample, Verdict,
 };
 
 const MB: u64 = 1_000_000;
@@ -101,6 +101,20 @@ fn slow_disk_has_one_p99_in_both_verdicts() {
 }
 
 #[test]
+fn short_stall_of_the_disk_is_not_outvoted_by_a_busy_host() {
+    let history = site(120.0, |_, point| {
+        if point.unix_s <= 10 {
+            point.commit = point.commit.and(Some(latency(900.0)));
+            point.sync = Some(latency(800.0));
+        } else {
+            point.sync = Some(latency(110.0));
+            starve(point);
+        }
+    });
+    assert_eq!(judge(&history), (Some((Cause::Disk, 1)), Verdict::Warning));
+}
+
+#[test]
 fn slow_link_counts_only_if_the_quorum_needs_it() {
     let slow = |links: usize| {
         site(400.0, |number, point| {
@@ -121,6 +135,33 @@ fn member_that_is_busy_with_requests_blames_the_load() {
         point.requests.put = 9000.0;
     });
     assert_eq!(judge(&history).0, Some((Cause::Load, 1)));
+
+    let history = site(900.0, |_, point| {
+        point.sync = Some(latency(800.0));
+        point.cpu_percent = 90.0;
+        point.requests.range = 9000.0;
+    });
+    assert_eq!(judge(&history), (Some((Cause::Disk, 1)), Verdict::Warning));
+}
+
+#[test]
+fn disk_that_makes_writes_slow_is_not_fast_enough() {
+    let history = site(130.0, |_, point| point.sync = Some(latency(60.0)));
+    assert_eq!(judge(&history), (Some((Cause::Disk, 1)), Verdict::Warning));
+}
+
+#[test]
+fn earlier_writes_say_nothing_about_blocked_ones() {
+    let history = site(3.0, |_, point| {
+        if point.unix_s > 50 {
+            point.commit = None;
+            point.errors = vec![ErrorRate {
+                code: 14,
+                per_s: 1.0,
+            }];
+        }
+    });
+    assert_eq!(diagnose(&history, None).finding.verdict, Verdict::Unknown);
 }
 
 #[test]
@@ -141,7 +182,7 @@ fn missing_metrics_are_never_good_and_name_no_cause() {
     });
     history.members[2] = member(3, None);
     assert_eq!(diagnose(&history, None).finding.verdict, Verdict::Warning);
-    assert_eq!(judge(&history).0, None);
+    assert_eq!(judge(&history), (None, Verdict::Unknown));
 }
 
 /// Returns the disk of a member with a quota of 2000 MB. `state` gives the lasting, the history's and the free megabytes.
@@ -153,6 +194,7 @@ fn disk_after(seconds: u64, state: impl Fn(u64) -> [u64; 3]) -> DiskReport {
             lasting_bytes,
             history_bytes,
             free_bytes: Some(free_bytes),
+            reserved_bytes: 0,
         }
     }));
     DiskReport {
@@ -178,7 +220,7 @@ fn leak_after_a_quiet_day_gives_its_own_time() {
     assert_eq!(
         space_after(DAY_S + 80, leak),
         Verdict::Warning.because(
-            "At the growth of the last 1 minute, the quota will be full in about 2 minutes."
+            "At the growth of the last minute, the quota will be full in about 2 minutes."
         )
     );
 
@@ -191,6 +233,31 @@ fn leak_after_a_quiet_day_gives_its_own_time() {
             .contains("the disk of kv1 will be full in about 13 hours")
     );
     assert_eq!(space_after(DAY_S + 16_000, log).verdict, Verdict::Warning);
+}
+
+#[test]
+fn leak_after_a_deletion_gets_no_promise() {
+    let size = |at_s: u64| {
+        if at_s < 40_000 {
+            1500
+        } else {
+            100 + at_s.saturating_sub(DAY_S) / 12
+        }
+    };
+    let verdict = |seconds| space_after(seconds, |at_s| [size(at_s), 0, 50_000]).verdict;
+    assert_eq!(
+        [verdict(DAY_S), verdict(DAY_S + 600)],
+        [Verdict::Good, Verdict::Unknown]
+    );
+}
+
+#[test]
+fn growth_between_two_compactions_is_no_warning() {
+    let sawtooth = |at_s: u64| [550 + at_s % 3600 / 8, 0, 50_000];
+    assert_eq!(
+        space_after(3 * 3600 - 5, sawtooth).verdict,
+        Verdict::Unknown
+    );
 }
 
 #[test]

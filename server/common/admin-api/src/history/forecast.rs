@@ -33,6 +33,8 @@ pub struct SpaceSample {
     pub history_bytes: u64,
     /// Free disk space, in bytes; `None` if it was not measured.
     pub free_bytes: Option<u64>,
+    /// Part of the free space that puts may not use, in bytes.
+    pub reserved_bytes: u64,
 }
 
 /// What the growth on one member leads to.
@@ -45,7 +47,7 @@ pub struct Forecast {
     pub quota: Option<Trend>,
     /// The most urgent trend toward a full disk.
     pub disk: Option<Trend>,
-    /// True if the usage has recently reached a new high, at a rate that would break a promise.
+    /// True if the usage has recently risen at a rate that would break a promise.
     pub has_risen: bool,
 }
 
@@ -57,7 +59,7 @@ pub struct Trend {
     pub full_in_s: u64,
     /// Length of the period whose growth gives that time, in seconds.
     pub period_s: u64,
-    /// True if the growth has lasted so long, compared with the time that is left, that it is a warning.
+    /// True if it is a warning: the growth has lasted long, compared with the time that is left, and has led to a new high.
     pub is_imminent: bool,
 }
 
@@ -85,6 +87,7 @@ impl Forecast {
         let used: Usage = |sample| Some(-(sample.free_bytes? as f64));
 
         let quota_left = (quota_bytes > 0).then(|| quota_bytes.saturating_sub(now.lasting_bytes));
+        let disk_left = (now.free_bytes).map(|free| free.saturating_sub(now.reserved_bytes));
         let quota_growth = |period_s| record.growth(period_s, lasting);
         // The history takes up to twice its size on the disk, and gives way before that is full.
         let disk_growth =
@@ -92,10 +95,12 @@ impl Forecast {
 
         Self {
             recorded_s: now.free_bytes.map_or(0, |_| record.length_s),
-            quota: quota_left.and_then(|left| record.trend(left, &quota_growth, self.quota)),
-            disk: (now.free_bytes).and_then(|left| record.trend(left, &disk_growth, self.disk)),
-            has_risen: quota_left.is_some_and(|left| record.has_risen(left, lasting))
-                || (now.free_bytes).is_some_and(|left| record.has_risen(left, used)),
+            quota: quota_left
+                .and_then(|left| record.trend(left, lasting, &quota_growth, self.quota)),
+            disk: disk_left.and_then(|left| record.trend(left, used, &disk_growth, self.disk)),
+            has_risen: quota_left
+                .is_some_and(|left| record.has_risen(left, lasting, &quota_growth))
+                || disk_left.is_some_and(|left| record.has_risen(left, used, &disk_growth)),
         }
     }
 
@@ -150,9 +155,10 @@ impl Trend {
     }
 
     fn finding(self, limit: &str) -> Finding {
+        let period = format::rough_duration(self.period_s);
         let text = format!(
             "At the growth of the last {}, {limit} will be full in about {}.",
-            format::rough_duration(self.period_s),
+            period.strip_prefix("1 ").unwrap_or(&period),
             format::rough_duration(self.full_in_s)
         );
         if self.is_imminent {
@@ -181,6 +187,7 @@ impl Record<'_> {
     fn trend(
         self,
         left_bytes: u64,
+        usage: Usage,
         growth: &dyn Fn(u64) -> f64,
         previous: Option<Trend>,
     ) -> Option<Trend> {
@@ -194,14 +201,12 @@ impl Record<'_> {
             (full_in_s <= HORIZON_PERIODS * period_s).then_some(Trend {
                 full_in_s,
                 period_s,
-                is_imminent: full_in_s <= imminent_periods * period_s,
+                is_imminent: full_in_s <= imminent_periods * period_s
+                    && self.is_new_high(period_s, usage),
             })
         };
 
-        let doubling = (0..).map(|exponent| PERIOD_MIN_S << exponent);
-        let shorter = doubling.take_while(|period_s| *period_s < self.length_s);
-        let whole = (self.length_s >= PERIOD_MIN_S).then_some(self.length_s);
-        let trends = Vec::from_iter(shorter.chain(whole).filter_map(trend));
+        let trends = Vec::from_iter(self.periods().filter_map(trend));
 
         // A short period can have the soonest time, while only a longer one shows that the growth lasts.
         Some(Trend {
@@ -210,33 +215,56 @@ impl Record<'_> {
         })
     }
 
+    /// Returns the lengths of the periods that are tried, in seconds.
+    fn periods(self) -> impl Iterator<Item = u64> {
+        let doubling = (0..).map(|exponent| PERIOD_MIN_S << exponent);
+        let shorter = doubling.take_while(move |period_s| *period_s < self.length_s);
+        shorter.chain((self.length_s >= PERIOD_MIN_S).then_some(self.length_s))
+    }
+
+    /// Returns the lowest usage in a third of a period.
+    fn lowest(self, period_s: u64, parts_ago: u64, usage: Usage) -> Option<f64> {
+        let is_in_part =
+            |sample: &&SpaceSample| (self.end_s - sample.at_s) / (period_s / 3) == parts_ago;
+        let part = self.samples.iter().filter(is_in_part);
+        part.filter_map(usage).reduce(f64::min)
+    }
+
+    /// Returns the highest usage before the last `age_s` seconds.
+    fn highest_before(self, age_s: u64, usage: Usage) -> Option<f64> {
+        let earlier = (self.samples.iter()).filter(|sample| sample.at_s + age_s <= self.end_s);
+        earlier.filter_map(usage).reduce(f64::max)
+    }
+
     /// Returns the sustained growth per second; 0 if a part of the period has no measurement.
     fn growth(self, period_s: u64, usage: Usage) -> f64 {
-        let part_s = period_s / 3;
-        let lowest = |parts_ago: u64| {
-            let samples = self.samples.iter();
-            let part = samples.filter(|sample| (self.end_s - sample.at_s) / part_s == parts_ago);
-            part.filter_map(usage).reduce(f64::min)
-        };
-
-        match [lowest(2), lowest(1), lowest(0)] {
+        match [2, 1, 0].map(|parts_ago| self.lowest(period_s, parts_ago, usage)) {
             [Some(first), Some(second), Some(third)] => {
-                (second - first).min(third - second).max(0.0) / part_s as f64
+                (second - first).min(third - second).max(0.0) / (period_s / 3) as f64
             }
             _ => 0.0,
         }
     }
 
-    /// Returns `true` if the usage exceeds all earlier ones by so much that this rate would use up `left_bytes` within the
-    /// horizon of a promise.
-    fn has_risen(self, left_bytes: u64, usage: Usage) -> bool {
+    /// Returns `true` if a period has ended above all usage before it. Otherwise it may be part of a cycle, such as the time
+    /// between two compactions.
+    fn is_new_high(self, period_s: u64, usage: Usage) -> bool {
+        self.lowest(period_s, 0, usage) > self.highest_before(period_s, usage)
+    }
+
+    /// Returns `true` if the usage has risen, to a new high or steadily, by so much that repeating that would use up
+    /// `left_bytes` within the horizon of a promise.
+    fn has_risen(self, left_bytes: u64, usage: Usage, growth: &dyn Fn(u64) -> f64) -> bool {
         let recent_s = (self.length_s / 3).clamp(1, RECENT_MAX_S);
-        let samples = self.samples.iter();
-        let earlier = samples.filter(|sample| sample.at_s + recent_s <= self.end_s);
-        let highest = earlier.filter_map(usage).reduce(f64::max);
+        let breaks_promise = |rise: f64, within_s: u64| {
+            rise * (HORIZON_PERIODS * self.length_s / within_s.max(recent_s)) as f64
+                > left_bytes as f64
+        };
 
         let now = self.samples.last().and_then(usage);
-        let rise = now.zip(highest).map_or(0.0, |(now, highest)| now - highest);
-        rise * (HORIZON_PERIODS * self.length_s / recent_s) as f64 > left_bytes as f64
+        let above = now.zip(self.highest_before(recent_s, usage));
+        above.is_some_and(|(now, highest)| breaks_promise(now - highest, recent_s))
+            || (self.periods())
+                .any(|period_s| breaks_promise(growth(period_s) * period_s as f64, period_s))
     }
 }

@@ -18,6 +18,9 @@ const KEY_BYTES: usize = 512;
 /// Number of reads to keep, and again of writes.
 const CAPACITY: usize = 100;
 
+/// Time for which the slowest requests outlast newer ones.
+const RETENTION: Duration = Duration::from_hours(24);
+
 /// Completed request.
 #[derive(Debug)]
 pub struct CompletedRequest {
@@ -37,11 +40,26 @@ pub struct CompletedRequest {
     pub error: Option<String>,
 }
 
+/// Makes room for a request. The newer half stays, and of the older one the slowest, which explain the peaks in the charts.
+fn evict(requests: &mut VecDeque<SlowRequest>, now: Timestamp) {
+    let is_expired = |oldest: &SlowRequest| oldest.unix_ms < (now - RETENTION).unsigned_ms();
+    let candidates = if requests.front().is_some_and(is_expired) {
+        1
+    } else {
+        CAPACITY / 2
+    };
+
+    let older = requests.iter().take(candidates).enumerate();
+    if let Some((fastest, _)) = older.min_by(|a, b| a.1.duration_ms.total_cmp(&b.1.duration_ms)) {
+        requests.remove(fastest);
+    }
+}
+
 fn key_prefix(key: &[u8]) -> ByteString {
     ByteString::new(key.get(..KEY_BYTES).unwrap_or(key))
 }
 
-/// The most recent slow reads and writes, each oldest first. A slow disk delays every write, which must not displace the reads.
+/// The latest and the slowest reads and writes, each oldest first. A slow disk delays every write, which must not displace the reads.
 #[derive(Debug, Default)]
 pub(crate) struct SlowRequests(Mutex<[VecDeque<SlowRequest>; 2]>);
 
@@ -75,7 +93,7 @@ impl SlowRequests {
         let mut kinds = self.0.lock();
         let requests = &mut kinds[usize::from(request.is_write)];
         if requests.len() == CAPACITY {
-            requests.pop_front();
+            evict(requests, now);
         }
 
         requests.push_back(slow);
@@ -87,5 +105,35 @@ impl SlowRequests {
         requests.sort_by_key(|request| request.unix_ms);
         requests.reverse();
         requests
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flood_of_slow_writes_displaces_neither_the_slowest_nor_a_read() {
+        let (log, commits) = (SlowRequests::default(), CommitMetrics::default());
+        let record = |method, duration: Duration| {
+            let request = CompletedRequest {
+                method,
+                range: Default::default(),
+                client: ClientOrigin::default(),
+                arrived: Instant::now() - duration,
+                bytes: 0,
+                is_write: method != "Range",
+                error: None,
+            };
+            log.record(request, &commits);
+        };
+
+        record("Range", SLOW_REQUEST);
+        record("Txn", Duration::from_secs(10));
+        (0..3 * CAPACITY).for_each(|_| record("Put", SLOW_REQUEST));
+
+        let kept = log.list();
+        assert_eq!(kept.len(), CAPACITY + 1);
+        assert_eq!(kept.iter().filter(|one| one.method != "Put").count(), 2);
     }
 }

@@ -20,6 +20,8 @@ use crate::context::Admin;
 /// Pause between measurements, in multiples of the duration of the last one, and its upper bound.
 const PAUSE_FACTOR: u32 = 50;
 const PAUSE_MAX: Duration = Duration::from_mins(1);
+/// Pause between the measurements that only Prometheus needs.
+const SCRAPED_PAUSE: Duration = Duration::from_mins(5);
 /// Part of a share down to which its warning continues, in percent.
 const CLEAR_PERCENT: u64 = 75;
 /// Number of further addresses that a warning names.
@@ -31,6 +33,7 @@ const QUIET_PERIOD: Duration = Duration::from_hours(24);
 #[derive(Default)]
 pub(super) struct SizeMeasurement {
     last_duration: Duration,
+    last_start: Option<Instant>,
 }
 
 impl Duty for SizeMeasurement {
@@ -41,8 +44,10 @@ impl Duty for SizeMeasurement {
     async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
         let start = Instant::now();
         let has_applications = member.auth().store().restricted_users().next().is_some();
-        let is_scraped = member.telemetry().take_was_gathered() && has_applications;
+        let is_due = (self.last_start).is_none_or(|last| start - last >= SCRAPED_PAUSE);
+        let is_scraped = is_due && has_applications && member.telemetry().take_was_gathered();
         if is_scraped || member.needs_key_measurement() {
+            self.last_start = Some(start);
             member.measure_keys(PAUSE_MAX).await;
         }
         self.last_duration = start.elapsed();

@@ -52,6 +52,7 @@ mod tests {
                 lasting_bytes: 1000 * at_s,
                 history_bytes: 0,
                 free_bytes: Some(u64::MAX),
+                reserved_bytes: 0,
             };
             growth.add(sample, QUOTA_BYTES)
         };

@@ -148,6 +148,7 @@ impl MemberChecks {
             lasting_bytes: db_size,
             history_bytes: status.db_size.unsigned_abs().saturating_sub(db_size),
             free_bytes: disk_free_bytes,
+            reserved_bytes: (latest.disk_free_bytes).saturating_sub(self.handle.put_space_bytes()),
         };
         // A member that catches up grows much faster than its cluster.
         let forecast = if self.handle.is_ready() {
@@ -194,7 +195,7 @@ impl MemberChecks {
             is_quota_locked: settings.is_local(QUOTA_BACKEND_BYTES),
             disk_free_bytes,
             forecast,
-            quota_trend: imminent(forecast.quota),
+            quota_trend: imminent(forecast.quota).filter(|_| status.alarms.is_empty()),
             compact_revision,
             unreachable: self.unreachable(),
             listed_hosts: declared_hosts::listed_hosts(&self.handle, &self.absences.borrow()),
@@ -439,12 +440,25 @@ pub(super) fn slow_disk(
     };
 
     let speed = DiskSpeed::of(points, 1)?;
-    let (title, advice) = if speed.is_cpu_starved {
-        ("Starved CPU", "Find out what uses or limits the CPU.")
+    let (title, cause) = if speed.is_cpu_starved {
+        (
+            "Starved CPU",
+            "It was waiting for a CPU then. Find out what uses or limits that.",
+        )
+    } else if speed.is_disk_slow {
+        (
+            "Slow disk",
+            "It was waiting for the disk, and not for a CPU.",
+        )
     } else {
-        ("Slow disk", "Every write waits for an fsync.")
+        ("Slow fsyncs", "The cause is the disk or a starved CPU.")
     };
-    let detail = format!("{} {advice}", speed.finding(member).text);
+    let detail = format!(
+        "In the last minute, a WAL fsync on {member} took {} or longer during half of the time with writes, and the p99 \
+         was {}. {cause}",
+        format::millis(typical_ms),
+        format::millis(speed.p99_ms)
+    );
     let check = HealthCheck::new(name, severity, title, detail);
     Some(check.with_remedy(link("View latency", "/metrics/latency")))
 }

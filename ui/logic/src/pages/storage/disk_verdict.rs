@@ -119,7 +119,7 @@ fn write_rate(day: &HistoryResponse, id: MemberId) -> Rate {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_admin_api::{Forecast, LatencyQuantiles, MemberResponse};
+    use kvorum_admin_api::{Forecast, LatencyQuantiles, MemberResponse, Pressure};
 
     use super::*;
 
@@ -140,6 +140,7 @@ mod tests {
                 p50_ms: p99_ms,
                 p99_ms,
             }),
+            pressure: Some(Pressure::default()),
             written_bytes_per_s: 1024.0,
             ..HistoryPoint::default()
         };
