@@ -42,7 +42,7 @@ export async function checkLogs(browser, base, capture) {
   await check("log follows new lines unless scrolled up or paused", async () => {
     let written = 0;
     await page.route(LOG, (route) => {
-      const known = Number(/after=1:(\d+)/.exec(route.request().url())?.[1] ?? 0);
+      const known = Number(/^1:(\d+)/.exec(new URL(route.request().url()).searchParams.get("after"))?.[1] ?? 0);
       written = known ? written + 1 : 200;
       const line = (number) => ({
         time: `2026-01-31T08:00:00.${String(number).padStart(6, "0")}Z`,
