@@ -22,6 +22,27 @@ fn wait_for(member: &Member, args: &[&str], parts: &[&str]) {
     });
 }
 
+/// Waits until each member has seen the cluster work. Before that, it can testify to no outage.
+///
+/// A member looks at the cluster after each point of its history, and only one that began after it was ready is sure to count.
+fn wait_for_witnesses(cluster: &Cluster) {
+    for member in &cluster.members {
+        let last_point_s = || {
+            let path = "GET /admin/v1/metrics/history?span_s=60";
+            let history = member.admin(path, None).body;
+            let mut reports = history["members"].as_array()?.iter();
+            let own = reports.find(|report| report["is_self"] == true)?;
+            own["report"].as_array()?.last()?["unix_s"].as_u64()
+        };
+
+        let first_s = until(|| last_point_s().ok_or("no point"));
+        until(|| {
+            let last_s = last_point_s();
+            (last_s > Some(first_s + 1)).then_some(()).ok_or(last_s)
+        });
+    }
+}
+
 #[test]
 #[ignore = "slow tier: long"]
 fn power_failure_is_listed_explained_and_notified() {
@@ -31,6 +52,7 @@ fn power_failure_is_listed_explained_and_notified() {
     let add = ["notify", "add", "hook", "--webhook", &url];
     until(|| succeeded(&cluster.members[0].run_cli(&add)));
     wait_for(&cluster.members[0], &["status"], &["No outage in"]);
+    wait_for_witnesses(&cluster);
 
     (0..3).for_each(|index| cluster.kill(index));
     (0..3).for_each(|index| cluster.spawn(index));
@@ -75,7 +97,7 @@ fn status_keeps_the_time_in_which_writes_were_rejected() {
 fn lost_quorum_names_its_hosts() {
     const CAUSE: &str = "no quorum, because m0 and m1 were unavailable";
     let mut cluster = Cluster::start_with_default_election_timeout("lost-quorum", 3);
-    wait_for(&cluster.members[2], &["status"], &["No outage in"]);
+    wait_for_witnesses(&cluster);
 
     (0..2).for_each(|index| cluster.kill(index));
     wait_for(
@@ -115,12 +137,7 @@ async fn freeze_of_all_members_is_an_outage_although_the_leader_then_dies() {
     const FREEZE: Duration = Duration::from_secs(8);
     let mut cluster = Cluster::start_with_default_election_timeout("frozen-site", 3);
     let leader = cluster.wait_for_stable_leader().await;
-    for member in &cluster.members {
-        until(|| {
-            let hosts = member.admin("GET /admin/v1/availability", None).body["hosts"].take();
-            hosts[2].is_object().then_some(()).ok_or(hosts)
-        });
-    }
+    wait_for_witnesses(&cluster);
 
     cluster
         .members
