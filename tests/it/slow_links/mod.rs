@@ -32,8 +32,12 @@ async fn kvorum_serves_what_etcd_serves() {
     }
 
     // The runs mostly wait for their links, so they share the host.
-    let run = |server| run::run(server, &scripts, &go);
-    let (etcd, default, small) = tokio::join!(run(&etcd), run(&default), run(&small));
+    let run = |name, server| run::run(name, server, &scripts, &go);
+    let (etcd, default, small) = tokio::join!(
+        run("etcd", &etcd),
+        run("kvorum", &default),
+        run("kvorum with 128 MiB", &small),
+    );
 
     let mut faults = Vec::new();
     for (name, report, allowed) in [

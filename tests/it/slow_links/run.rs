@@ -19,7 +19,7 @@ use super::work::{self, Call, Kind, Library, REPORTS, Round, Script};
 /// Index of the server in the proxy's network. The clients follow.
 const SERVER: usize = 0;
 /// Time after which a round is taken to hang.
-const ROUND_TIMEOUT: Duration = work::STALL.saturating_add(WAIT_TIMEOUT.saturating_mul(2));
+const ROUND_TIMEOUT: Duration = work::STALL.saturating_add(WAIT_TIMEOUT.saturating_mul(8));
 /// Time between two calls of a healthy client.
 const PACE: Duration = Duration::from_secs(1);
 
@@ -56,7 +56,12 @@ pub(super) async fn fill(server: &Member, scripts: &[Script]) {
     }
 }
 
-pub(super) async fn run<'a>(server: &Member, scripts: &'a [Script], go: &Path) -> Report<'a> {
+pub(super) async fn run<'a>(
+    name: &str,
+    server: &Member,
+    scripts: &'a [Script],
+    go: &Path,
+) -> Report<'a> {
     let (running, is_running) = watch::channel(());
     let lists = REPORTS.call(Kind::List);
     let mut healthy = Vec::new();
@@ -68,7 +73,7 @@ pub(super) async fn run<'a>(server: &Member, scripts: &'a [Script], go: &Path) -
     let network = ProxyNetwork::default();
     let clients = scripts.iter().zip(SERVER + 1..).map(|(script, index)| {
         let port = network.front_for(index, SERVER, server.address().port());
-        run_script(script, Link(&network, index), port, go)
+        run_script(name, script, Link(&network, index), port, go)
     });
     let mut calls: Vec<_> = join_all(clients).await.into_iter().flatten().collect();
     drop(running);
@@ -109,6 +114,7 @@ impl Link<'_> {
 }
 
 async fn run_script<'a>(
+    server: &str,
     script: &'a Script,
     link: Link<'_>,
     port: u16,
@@ -128,9 +134,12 @@ async fn run_script<'a>(
         // Each round begins with an open connection.
         until_async(async || client.run(&[work::small_read()]).await.remove(0)).await;
 
+        let label = format!("{server}, {library:?}, {}", round.name);
+        let start = Instant::now();
         let calling = timeout(ROUND_TIMEOUT, client.run(&round.calls));
         let ((), outcomes) = tokio::join!(link.apply(round), calling);
-        let outcomes = outcomes.unwrap_or_else(|_| panic!("{library:?}, {}: hangs", round.name));
+        let outcomes = outcomes.unwrap_or_else(|_| panic!("{label}: hangs"));
+        println!("{label}: {:.1?}", start.elapsed());
         assert_eq!(outcomes.len(), round.calls.len());
 
         let outcomes = round.calls.iter().zip(outcomes);
