@@ -19,7 +19,7 @@ fn crates(selection: &[&str]) -> BTreeSet<String> {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn every_package_builds_with_the_workspace_features() {
     let metadata = metadata();
     let workspace = crates(&[]);

@@ -250,7 +250,7 @@ fn tiles_match_a_known_load() {
 
 /// The script starts the members itself, and relays their connections.
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn pages_describe_a_broken_link() {
     let Some((scripts, _)) = Scripts::install().zip(program_or_skip("ss")) else {
         return;

@@ -318,7 +318,7 @@ fn members_that_wait_for_replacement_are_shown_and_can_be_salvaged() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn member_starts_with_an_index_above_its_memory_limit() {
     let dir = TestDir::new("large-index");
     let mut member = Member::plain(&dir).started();

@@ -163,7 +163,7 @@ async fn distant_member_needs_one_snapshot() {
 
 /// Restart and catch-up of many keys.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn restart_and_join_with_many_keys() {
     let keys = scaled(20_000);
     let mut cluster = Cluster::start("many-keys", 3);

@@ -83,7 +83,7 @@ const SERIALIZABLE: &str = r#"{"key":"Zmlyc3Q=","serializable":true}"#;
 
 /// With 2 calls in flight, the others wait for them, and none is rejected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn queues_excess_calls() {
     let cluster = Cluster::start_with("crowd", 3, &["--max-client-requests=2"]);
     cluster.wait_for_stable_leader().await;

@@ -28,7 +28,7 @@ use script::{SCRIPT, Step};
 use users::USERS;
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn etcdctl_output_matches_on_kvorum_and_etcd() {
     let Some(etcdctl) = reference::etcdctl() else {
         return;

@@ -323,7 +323,7 @@ async fn rollback_is_exact_before_and_after_a_compaction() {
 }
 
 #[tokio::test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn time_resolves_only_in_the_timeline_of_a_restored_cluster() {
     let mut site = EditedMember::start().await;
     let good = site.mark().await;
@@ -359,7 +359,7 @@ async fn time_resolves_only_in_the_timeline_of_a_restored_cluster() {
 }
 
 #[tokio::test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn time_after_a_corrected_clock_is_not_guessed() {
     if program_or_skip("faketime").is_none() || !can_unshare_or_skip("mount namespaces", "-rm") {
         return;

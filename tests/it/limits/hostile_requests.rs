@@ -61,7 +61,7 @@ fn hostile_txn(random: &mut Rng) -> (pb::TxnRequest, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn expensive_transactions_keep_all_members_within_the_limit() {
     let mut cluster = start("hostile-txns").await;
     let other = cluster.rpc(0).await;

@@ -65,7 +65,7 @@ async fn reader_cannot_exhaust_memory_or_the_main_thread() {
 }
 
 #[tokio::test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn full_index_is_critical_and_the_advised_command_frees_it() {
     let dir = TestDir::new("full-index");
     let cluster = Cluster::with_ca(&dir, 2, &["--memory-limit=64MiB"]);

@@ -143,7 +143,7 @@ async fn small_requests(rpc: Rpc, stop: Arc<AtomicBool>) -> Vec<Duration> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn concurrent_full_ranges_use_bounded_memory() {
     let keys = scaled(50_000) as usize;
     let clients = 40;
@@ -198,7 +198,7 @@ async fn concurrent_full_ranges_use_bounded_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn releases_memory_after_large_responses() {
     const KEYS: usize = 80_000;
     const MARGIN: u64 = 24 << 20;

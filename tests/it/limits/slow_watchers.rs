@@ -242,7 +242,7 @@ async fn stalled_watchers_lose_no_events_and_delay_no_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn stalled_watchers_of_a_large_delete_stay_within_the_limit() {
     const KEYS: usize = 40;
     const VALUE_BYTES: usize = 100_000;

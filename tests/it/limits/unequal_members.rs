@@ -28,7 +28,7 @@ fn wait_status(member: &Member, part: &str) {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn keys_grow_only_as_far_as_the_smallest_voter_holds_them() {
     let dir = TestDir::new("small-voter");
     let members = [("large", LARGE), ("small", SMALL)];
@@ -53,7 +53,7 @@ fn keys_grow_only_as_far_as_the_smallest_voter_holds_them() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn member_that_is_too_small_stops_no_writes_and_is_not_promoted() {
     let dir = TestDir::new("small-learner");
     let large = Member::with_ca(&dir, "large").flag(LARGE).started();

@@ -67,7 +67,7 @@ fn compare_with(name: &str, args: &[String]) {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn runbooks_match_etcd() {
     compare("runbooks");
 }

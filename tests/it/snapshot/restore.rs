@@ -112,7 +112,7 @@ async fn etcd_restores_mixed_data() {
 }
 
 #[tokio::test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn etcd_restores_many_keys() {
     assert_etcd_restores("restore-many", async |rpc| {
         write_many(rpc, scaled(28_000) as usize, 20).await

@@ -70,7 +70,7 @@ async fn fill_and_compact(rpc: &Rpc, total_mib: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn state_file_shrinks_after_compaction() {
     let total_mib = scaled(150);
     let dir = TestDir::new("smaller-file");

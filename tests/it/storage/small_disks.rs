@@ -223,7 +223,7 @@ impl SmallDiskCluster {
 }
 
 #[tokio::test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn smallest_disk_limits_the_history_also_while_it_is_absent() {
     let Some(mut site) = SmallDiskCluster::new("unequal-disks", &[160, 160, 900]) else {
         return;
@@ -245,7 +245,7 @@ async fn smallest_disk_limits_the_history_also_while_it_is_absent() {
 }
 
 #[tokio::test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn history_gives_way_on_a_shared_disk() {
     let Some(mut site) = SmallDiskCluster::new("shared-disk", &[1000]) else {
         return;
@@ -272,7 +272,7 @@ async fn explicit_retention_gives_way_on_a_shared_disk() {
 }
 
 #[tokio::test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn store_that_is_too_large_for_its_disk_keeps_working() {
     let Some(mut site) = SmallDiskCluster::new("outgrown-disk", &[160]) else {
         return;
@@ -302,7 +302,7 @@ async fn store_that_is_too_large_for_its_disk_keeps_working() {
 }
 
 #[tokio::test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn member_with_space_rejects_puts_while_a_majority_is_full() {
     let Some(mut site) = SmallDiskCluster::new("full-majority", &[128, 128, 900]) else {
         return;
@@ -318,7 +318,7 @@ async fn member_with_space_rejects_puts_while_a_majority_is_full() {
 }
 
 #[tokio::test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn backups_pause_before_the_store_lacks_space() {
     let Some(mut site) = SmallDiskCluster::new("backups-beside-data", &[200]) else {
         return;
@@ -340,7 +340,7 @@ async fn backups_pause_before_the_store_lacks_space() {
 }
 
 #[tokio::test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn backups_of_a_small_store_warn_and_then_pause_for_the_last_inodes() {
     let Some(mut site) = SmallDiskCluster::with_options("backup-inodes", &[600], "nr_inodes=1000")
     else {
@@ -370,7 +370,7 @@ async fn backups_of_a_small_store_warn_and_then_pause_for_the_last_inodes() {
 }
 
 #[tokio::test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn member_without_space_for_a_snapshot_is_not_online() {
     let Some(mut site) = SmallDiskCluster::new("snapshot-too-large", &[400, 400, 400]) else {
         return;
@@ -408,7 +408,7 @@ async fn member_without_space_for_a_snapshot_is_not_online() {
 }
 
 #[tokio::test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn random_load_and_faults_need_no_person() {
     for seed in seeds(1) {
         let mut rng = Rng::with_seed(seed);

@@ -122,7 +122,7 @@ fn imported_member_remembers_its_address() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn members_swap_addresses() {
     let Some(mut site) = NetworkedCluster::with_members("swap", 3) else {
         return;
@@ -139,7 +139,7 @@ fn members_swap_addresses() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn unmoved_member_reconnects_moved_peers() {
     let Some(mut site) = NetworkedCluster::with_members("two-move", 3) else {
         return;
@@ -160,7 +160,7 @@ fn unmoved_member_reconnects_moved_peers() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn relocate_recovers_cluster_in_new_subnet() {
     let Some(mut site) = NetworkedCluster::with_members("subnet", 3) else {
         return;
@@ -188,7 +188,7 @@ fn relocate_recovers_cluster_in_new_subnet() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn dns_names_follow_address_change() {
     let Some(mut site) = NetworkedCluster::new("names") else {
         return;

@@ -185,7 +185,7 @@ fn restore_rejects_a_time_that_may_precede_writes_without_a_clock() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn recovers_from_leader_clock_one_year_ahead() {
     let Some(mut site) = NetworkedCluster::with_members("leader-ahead", 3) else {
         return;
@@ -235,7 +235,7 @@ fn cluster_created_in_1970_survives_clock_sync() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn skewed_members_serve_correct_clients() {
     let Some(mut site) = NetworkedCluster::with_members("boot-1970", 3) else {
         return;

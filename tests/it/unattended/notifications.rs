@@ -101,7 +101,7 @@ fn loss_of_quorum_is_reported_once_and_resolved_once() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn dead_channel_is_a_warning_until_it_is_changed() {
     let cluster = Cluster::start_with("dead-channel", 1, &FLAGS);
     let (working, _bodies) = receiver();

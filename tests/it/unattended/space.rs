@@ -18,7 +18,7 @@ fn member_with_quota(dir: &TestDir) -> Member {
 }
 
 #[tokio::test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn overwrites_never_exhaust_quota() {
     let dir = TestDir::new("overwrites");
     let member = member_with_quota(&dir).started();

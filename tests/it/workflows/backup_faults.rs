@@ -151,7 +151,7 @@ fn old_file_is_missed_after_a_start_until_it_is_back() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn missing_snapshot_is_noticed_and_replaced() {
     let dir = TestDir::new("missing-snapshot");
     let (member, target) = start_with_backups(&dir);

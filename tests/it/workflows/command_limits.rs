@@ -132,7 +132,7 @@ fn lifetimes_values_and_previews_reach_their_limits() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn import_accepts_a_line_of_32_mib() {
     let site = Site::start(&["--max-request-bytes=64MiB", "--memory-limit=2GiB"]);
     let line = |bytes: usize| format!("k: {}\n", "v".repeat(bytes - "k: \n".len()));

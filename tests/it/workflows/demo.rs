@@ -110,7 +110,7 @@ fn behind_on_config(data_dir: &Path) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn serves_sample_data_and_cleans_up() {
     let [dir, input_dir] = ["demo", "demo-input"].map(TestDir::new);
     let keyboard = input_dir.path().join("keyboard");

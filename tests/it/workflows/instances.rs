@@ -125,7 +125,7 @@ fn failing_instance_warns_until_it_works_or_is_dismissed() {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn dismissals_are_converted_and_concurrent_ones_all_count() {
     const HOSTS: std::ops::Range<u8> = 21..27;
     if program_or_skip("curl").is_none() {

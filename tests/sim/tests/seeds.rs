@@ -16,7 +16,7 @@ fn params(seed: u64, ops: u64, profile: Profile) -> SimRequest {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn same_seed_gives_same_run() {
     for (_, profile) in Profile::ALL {
         // Every fourth seed has an arbiter.
@@ -109,7 +109,7 @@ fn no_violations_with_fresh_seeds() {
 
 /// Every fourth seed has an arbiter.
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn no_violations_with_arbiter() {
     let profiles = Profile::ALL.into_iter().map(|(_, profile)| profile);
     for profile in profiles.filter(|profile| *profile != Profile::Duplicates) {

@@ -138,7 +138,7 @@ async fn replace(cluster: &mut Cluster, old: usize) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn charts_agree_with_the_client_through_restarts_and_replacements() {
     let started = Instant::now();
     let mut cluster = Cluster::start("rates-charts", 3);

@@ -288,12 +288,12 @@ walks! {
     routes_are_charged_beside_many_keys: ManyKeys,
     #[ignore = "slow tier"]
     routes_are_charged_beside_long_keys: LongKeys,
-    #[ignore = "slow tier: long"]
+    #[ignore = "slow tier"]
     routes_are_charged_beside_large_values: LargeValues,
     #[ignore = "slow tier"]
     routes_are_charged_beside_locks: Locks,
     #[ignore = "slow tier"]
     routes_are_charged_beside_watchers: Watchers,
-    #[ignore = "slow tier: long"]
+    #[ignore = "slow tier"]
     routes_are_charged_after_a_huge_delete: HugeDelete,
 }

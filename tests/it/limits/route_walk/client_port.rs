@@ -209,16 +209,16 @@ async fn walk(store: Store) {
 }
 
 walks! {
-    #[ignore = "slow tier: long"]
+    #[ignore = "slow tier"]
     rpcs_are_charged_beside_many_keys: ManyKeys,
     #[ignore = "slow tier"]
     rpcs_are_charged_beside_long_keys: LongKeys,
     #[ignore = "slow tier: long"]
     rpcs_are_charged_beside_large_values: LargeValues,
-    #[ignore = "slow tier: long"]
+    #[ignore = "slow tier"]
     rpcs_are_charged_beside_locks: Locks,
     #[ignore = "slow tier"]
     rpcs_are_charged_beside_watchers: Watchers,
-    #[ignore = "slow tier: long"]
+    #[ignore = "slow tier"]
     rpcs_are_charged_after_a_huge_delete: HugeDelete,
 }

@@ -47,7 +47,7 @@ fn write(recorder: &mut Recorder, file: &SlotFile) {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn restart_loses_only_downtime() {
     let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
     let (mut recorder, file) = Recorder::open(&disk);

@@ -547,7 +547,7 @@ fn simulate(seed: u64) {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn cluster_survives_ten_years() {
     seeds(4).for_each(simulate);
 }

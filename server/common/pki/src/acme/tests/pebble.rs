@@ -173,7 +173,7 @@ async fn leaf(port: u16, name: &str) -> CertificateDer<'static> {
 }
 
 #[tokio::test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn renewal_keeps_connections_open() {
     let dir = TempDir::new();
     let Some(pebble) = Pebble::start(&dir, 12).await else {

@@ -297,7 +297,7 @@ fn folder_without_upper_bound_ends_listing() {
 
 /// The work of a jump does not depend on the number of keys before its target.
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn jump_visits_bounded_number_of_keys() {
     const KEYS: u64 = 1_000_000;
 

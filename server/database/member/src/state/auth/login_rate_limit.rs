@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "slow tier: long"]
+    #[ignore = "slow tier"]
     fn distributed_attack_delays_user_with_bounded_memory() {
         let limiter = LoginRateLimiter::new(LIMIT);
         for network in 0..2 * BUCKETS_MAX as u128 {

@@ -237,7 +237,7 @@ async fn measure(retention_days: u32) -> (Work, usize) {
 }
 
 #[test]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 fn routine_work_does_not_grow_with_the_retention() {
     const SHORT_DAYS: u32 = 2;
     const LONG_DAYS: u32 = 30;
