@@ -48,7 +48,24 @@ impl RaftNode {
                 self.peer_progress(peer).resume();
                 self.raw.raft.send_append(peer);
             }
+            (MessageType::MsgAppend, _) if message.entries.is_empty() => {
+                self.step_empty_append(message);
+            }
             _ => self.step_raft(message),
+        }
+    }
+
+    /// Does not acknowledge an empty append that raises the commit index, which would be two of a lone write's eight messages.
+    ///
+    /// To the leader, that is a lost response. If it was waiting for one, it repeats the append after its next heartbeat.
+    fn step_empty_append(&mut self, append: Message) {
+        let raft = &self.raw.raft;
+        let (committed, queued) = (raft.raft_log.committed, raft.msgs.len());
+        self.step_raft(append);
+
+        let raft = &mut self.raw.raft;
+        if raft.raft_log.committed > committed {
+            raft.msgs.truncate(queued);
         }
     }
 
@@ -106,7 +123,7 @@ fn accepts_repeated_entries(response: &Message, progress: &Progress) -> bool {
 mod tests {
     use std::collections::VecDeque;
 
-    use kvorum_proto::kvorumpb::RaftMessage;
+    use kvorum_proto::kvorumpb::{Command, RaftMessage};
 
     use super::super::{MESSAGE_BYTES_MAX, RaftNodeOptions, RaftStart, Ready, encode_conf_state};
     use super::*;
@@ -188,7 +205,7 @@ mod tests {
                 ..Default::default()
             };
             put.value = vec![0; MESSAGE_BYTES_MAX].into();
-            let command = kvorum_proto::kvorumpb::Command {
+            let command = Command {
                 op: Some(kvorum_proto::kvorumpb::command::Op::Put(put)),
                 ..Default::default()
             };
@@ -203,6 +220,35 @@ mod tests {
             assert_eq!(follower.last_entry(), leader.last_entry());
             assert_eq!(sent, BACKLOG);
             assert!(in_flight_max <= 16, "{in_flight_max}");
+        }
+    }
+
+    /// Passes the pending messages of one node to the other, and returns their number.
+    fn deliver(from: &mut RaftNode, to: &mut RaftNode) -> usize {
+        let messages = take_messages(from);
+        for message in &messages {
+            to.step(message.clone()).expect("a valid message");
+        }
+        messages.len()
+    }
+
+    #[test]
+    fn commit_gets_no_response_but_a_repeated_probe_does() {
+        let (mut leader, mut follower) = (node(1), node(2));
+        run_slow_link(&mut leader, &mut follower);
+        let proposed = leader.propose(vec![Command::default()], 0);
+        proposed.expect("the node is the leader");
+
+        assert_eq!(deliver(&mut leader, &mut follower), 1);
+        assert_eq!(deliver(&mut follower, &mut leader), 1);
+        let [commit] = &take_messages(&mut leader)[..] else {
+            panic!("the leader sends its commit index");
+        };
+
+        for responses in [0, 1] {
+            follower.step(commit.clone()).expect("a valid message");
+            assert_eq!(follower.committed(), leader.last_entry().0);
+            assert_eq!(take_messages(&mut follower).len(), responses);
         }
     }
 
