@@ -12,8 +12,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::segment::{SegmentId, new_name, spare_name};
-use crate::aligned_buffer::BLOCK;
-use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::aligned_buffer::{AlignedBuffer, BLOCK};
+use crate::disk::{Disk, OpenMode};
 use crate::error::StorageError;
 
 /// Bytes of zeros per write. Each write is synced, so that concurrent appends never wait for a large flush.
@@ -232,9 +232,16 @@ impl SegmentRecycler {
             OpenMode::New
         };
         let file = disk.open(&new, mode).map_err(|e| io_error("create", e))?;
-        let filled = if reused { Ok(()) } else { fill(&*file, bytes) };
-        let written = filled
-            .and_then(|()| file.write_at(0, &id.header(bytes)))
+        let filled = || {
+            if reused {
+                Ok(())
+            } else {
+                fill(&**disk, &new, bytes)
+            }
+        };
+        let written = file
+            .write_at(0, &id.header(bytes))
+            .and_then(|()| filled())
             .and_then(|()| file.sync());
         if let Err(e) = written {
             // Best effort: the next start removes files with this name.
@@ -277,14 +284,19 @@ fn next_segment_bytes(bytes: u64, filled_bytes: u64, fill_time: Duration) -> u64
     }
 }
 
-fn fill(file: &dyn DiskFile, bytes: u64) -> io::Result<()> {
-    let zeros = vec![0; FILL.min(usize::try_from(bytes).unwrap_or(FILL)).max(BLOCK)];
-    let mut at = 0;
-    while at < bytes {
-        let len = (bytes - at).min(zeros.len() as u64);
-        file.write_at(at, &zeros[..usize::try_from(len).unwrap_or(zeros.len())])?;
-        file.sync()?;
-        at += len;
+/// Writes zeros after the header, in the same way as frames. Copying them into the page cache would take more CPU time than
+/// the frames do.
+fn fill(disk: &dyn Disk, name: &str, bytes: u64) -> io::Result<()> {
+    let (file, method) = disk.open_log(name)?;
+    let mut zeros = AlignedBuffer::new();
+    zeros.resize(usize::try_from(bytes).map_or(FILL, |bytes| bytes.min(FILL)));
+
+    for at in (BLOCK as u64..bytes).step_by(FILL) {
+        let len = usize::try_from(bytes - at).map_or(FILL, |rest| rest.min(FILL));
+        file.write_at(at, &zeros.as_slice()[..len])?;
+        if !method.durable_on_return() {
+            file.sync()?;
+        }
     }
     Ok(())
 }
