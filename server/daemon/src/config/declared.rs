@@ -20,7 +20,7 @@ use super::error::{ConfigError, InvalidValue};
 use super::formation::read_secret;
 use super::parser::ConfigParser;
 use super::sources::{APPLICATIONS, ConfigSource, NOTIFICATIONS, RawValue, USERS, json_of};
-use super::toml_file::line_of;
+use super::toml_file::LineIndex;
 use crate::host::file_owner::group_id;
 
 /// Stands in for the content of a file that is not read. It is valid as a URL, a token and a password.
@@ -276,7 +276,8 @@ fn for_each_table<T: DeserializeOwned>(
     else {
         return;
     };
-    let source_at = |offset| ConfigSource::File(path.clone(), line_of(&text, offset));
+    let lines = LineIndex::new(&text);
+    let source_at = |offset| ConfigSource::File(path.clone(), lines.line_of(offset));
     let not_a_table = |source| {
         ConfigError::new(format!(
             "{key} ({source}): expected one table for each, as in [{key}.NAME]"

@@ -12,7 +12,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::error::{ConfigError, quote_setting, quote_value};
 use super::spelling::closest;
-use super::toml_file::{self, line_of};
+use super::toml_file::{self, LineIndex};
 
 /// An unknown variable counts as a misspelled setting with up to one typo for this many letters.
 const LETTERS_PER_TYPO: usize = 4;
@@ -231,8 +231,9 @@ impl Collected {
         }
 
         let table = DeTable::parse_recoverable(&text).0.into_inner();
+        let lines = LineIndex::new(&text);
         for (name, value) in table {
-            let line = line_of(&text, name.span().start);
+            let line = lines.line_of(name.span().start);
             let source = place(line);
             match TABLES.into_iter().find(|table| table == name.get_ref()) {
                 Some(table) => self.add(

@@ -4,12 +4,22 @@ use std::collections::BTreeMap;
 
 use toml::de::{DeTable, DeValue};
 
-pub(super) fn line_of(text: &str, offset: usize) -> usize {
-    text.bytes()
-        .take(offset)
-        .filter(|byte| *byte == b'\n')
-        .count()
-        + 1
+/// Finds the line of an offset in a text.
+pub(super) struct LineIndex {
+    line_ends: Vec<usize>,
+}
+
+impl LineIndex {
+    pub(super) fn new(text: &str) -> Self {
+        let line_ends = text.match_indices('\n').map(|(offset, _)| offset);
+        Self {
+            line_ends: line_ends.collect(),
+        }
+    }
+
+    pub(super) fn line_of(&self, offset: usize) -> usize {
+        self.line_ends.partition_point(|end| *end < offset) + 1
+    }
 }
 
 /// Returns the line and the cause of each syntax error. No cause quotes its line, which may have a secret.
@@ -33,9 +43,10 @@ pub fn syntax_errors(text: &str) -> Vec<(usize, String)> {
 
 /// Returns the first error of each line; the others follow from it.
 fn parser_errors(text: &str) -> BTreeMap<usize, String> {
+    let lines = LineIndex::new(text);
     let mut errors = BTreeMap::new();
     for error in DeTable::parse_recoverable(text).1 {
-        let line = line_of(text, error.span().map_or(0, |span| span.start));
+        let line = lines.line_of(error.span().map_or(0, |span| span.start));
         errors
             .entry(line)
             .or_insert_with(|| error.message().to_owned());
@@ -119,9 +130,10 @@ pub(super) fn invisible_in_strings(text: &str) -> Vec<(usize, String)> {
     }
 
     spans.sort_by_key(|span| span.start);
+    let lines = LineIndex::new(text);
     let found = spans
         .into_iter()
-        .filter_map(|span| Some((line_of(text, span.start), find_invisible(text.get(span)?)?)));
+        .filter_map(|span| Some((lines.line_of(span.start), find_invisible(text.get(span)?)?)));
     found.collect()
 }
 
