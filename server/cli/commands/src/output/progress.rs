@@ -67,11 +67,14 @@ impl Progress {
             (Unit::Bytes, None) => BYTES_WITHOUT_TOTAL,
         };
 
-        if let Some(total) = total {
-            self.bar.set_length(total);
-        }
+        // Together, so that the position of the previous step is never drawn beside this total.
+        self.bar.update(|state| {
+            state.set_pos(done);
+            if let Some(total) = total {
+                state.set_len(total);
+            }
+        });
         self.switch(step, template);
-        self.bar.set_position(done);
     }
 
     /// Returns a writer that counts the bytes of a step.

@@ -300,7 +300,7 @@ impl PreparedRestore {
         let mut next = || {
             let total = plan.changes.len() as u64;
             on_step(RestoreStep::Changes { done, total });
-            done += 1;
+            done = total.min(done + 1);
 
             let Some((file, mut log)) = logs.next().transpose()? else {
                 return Ok(leases.take().map(|leases| LaterChanges {
