@@ -153,7 +153,7 @@ impl Site {
 
         let mut catalog = Catalog::default();
         let mut unsigned = Vec::new();
-        for (name, bytes) in self.folder.list(range).await? {
+        let add = |name: String, bytes| {
             match BackupFile::parse(&name) {
                 Some(file) if !self.folder.accepts(file, bytes) => {
                     self.corrupt.insert(file);
@@ -163,7 +163,9 @@ impl Site {
                 Some(BackupFile::Entry(entry)) => unsigned.push(entry),
                 None => self.rejected.push(name),
             }
-        }
+            ControlFlow::Continue(())
+        };
+        self.folder.scan(range, add).await?;
 
         // A handover lists the whole history, so it is downloaded only if it can matter.
         let mut handovers = BTreeSet::new();

@@ -112,17 +112,6 @@ impl BackupTarget {
         }
     }
 
-    /// Returns the names and sizes of the files in this folder that are in `range`.
-    pub(crate) async fn list(&self, range: &NameRange) -> Result<Vec<(String, u64)>, TargetError> {
-        let mut files = Vec::new();
-        let add = |name, bytes| {
-            files.push((name, bytes));
-            ControlFlow::Continue(())
-        };
-        self.scan(range, add).await?;
-        Ok(files)
-    }
-
     /// Passes the name and size of each file in `range` to `visit`, in any order, until that breaks.
     pub(crate) async fn scan(
         &self,

@@ -4,6 +4,7 @@
 //! Each change names the change before it, so a restore that mixes two histories is evident from its result alone.
 
 use std::collections::{BTreeSet, HashMap};
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -170,14 +171,14 @@ impl Process {
 }
 
 async fn files_in(folder: &BackupTarget) -> BTreeSet<BackupFile> {
-    let names = folder
-        .list(&NameRange::default())
-        .await
-        .expect("is in memory")
-        .into_iter();
-    names
-        .filter_map(|(name, _)| BackupFile::parse(&name))
-        .collect()
+    let mut files = BTreeSet::new();
+    let add = |name: String, _| {
+        files.extend(BackupFile::parse(&name));
+        ControlFlow::Continue(())
+    };
+    let scanned = folder.scan(&NameRange::default(), add).await;
+    scanned.expect("is in memory");
+    files
 }
 
 struct World {
