@@ -1,9 +1,11 @@
 //! State that all operations share.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_admin_api::Overview;
+use kvorum_core::ca::SectionId;
 use kvorum_keys::store::KeyStore;
 use kvorum_member::{AdminError, MemberHandle};
 use kvorum_proto::kvorumpb::SectionKind;
@@ -75,25 +77,32 @@ impl Admin {
         })
     }
 
-    /// Returns where an application is declared, if its section is in effect.
-    pub(crate) fn declaration_of(&self, name: &str) -> Option<String> {
+    /// Returns where each application is declared whose section is in effect.
+    pub(crate) fn declared_applications(&self) -> BTreeMap<String, String> {
         let declared = self.process.applications.borrow();
-        let found = declared
+        let own = declared
             .iter()
-            .find(|application| application.access.name == name);
-        let own = found.map(|application| application.source.clone());
+            .map(|application| (application.access.name.clone(), application.source.clone()));
+        let mut own = BTreeMap::from_iter(own);
 
         let ca_state = self.member.ca_state();
         if !ca_state.has_sections() {
             return own;
         }
-        ca_state.section(&(SectionKind::Application, name.to_owned()))?;
-        Some(own.unwrap_or_else(|| OTHER_FILES.to_owned()))
+
+        let ids = ca_state.section_ids().into_iter();
+        let in_effect =
+            ids.filter(|id| id.0 == SectionKind::Application && ca_state.section(id).is_some());
+        let with_source = |(_, name): SectionId| {
+            let source = own.remove(&name).unwrap_or_else(|| OTHER_FILES.to_owned());
+            (name, source)
+        };
+        in_effect.map(with_source).collect()
     }
 
     /// Rejects a change that the configuration file would undo.
     pub(crate) fn check_not_declared(&self, name: &str, verb: &str) -> Result<(), AdminError> {
-        let Some(source) = self.declaration_of(name) else {
+        let Some(source) = self.declared_applications().remove(name) else {
             return Ok(());
         };
 

@@ -28,9 +28,15 @@ impl CaState {
     /// Returns `true` if `user` has a key that is not revoked, or a token.
     #[must_use]
     pub fn has_credentials(&self, user: &str) -> bool {
-        let mut keys = self.client_keys.values();
-        keys.any(|key| key.user == user && !self.is_serial_revoked(&key.series))
-            || self.tokens_of(user).next().is_some()
+        self.users_with_credentials().any(|name| name == user)
+    }
+
+    /// Returns the user of each such certificate and token.
+    pub(crate) fn users_with_credentials(&self) -> impl Iterator<Item = &str> {
+        let keys = self.client_keys.values();
+        let keys = keys.filter(|key| !self.is_serial_revoked(&key.series));
+        let tokens = self.user_tokens().map(|token| token.name.as_str());
+        keys.map(|key| key.user.as_str()).chain(tokens)
     }
 
     /// Returns `true` if the user of this key was deleted after the key was issued.

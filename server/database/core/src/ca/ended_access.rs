@@ -152,9 +152,13 @@ impl CaState {
     }
 
     pub(super) fn tokens_of(&self, user: &str) -> impl Iterator<Item = &JoinToken> {
-        self.tokens.values().filter(move |token| {
-            token.name == user && matches!(token.role(), TokenRole::Client | TokenRole::Admin)
-        })
+        self.user_tokens().filter(move |token| token.name == user)
+    }
+
+    /// Returns the tokens that are for users instead of hosts.
+    pub(super) fn user_tokens(&self) -> impl Iterator<Item = &JoinToken> {
+        let tokens = self.tokens.values();
+        tokens.filter(|token| matches!(token.role(), TokenRole::Client | TokenRole::Admin))
     }
 
     pub(super) fn revoke_user_by_date(

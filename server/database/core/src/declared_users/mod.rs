@@ -3,7 +3,7 @@
 //! A declared user is an ordinary user without a password, marked by the role `declared:NAME`. It exists exactly while its key
 //! has access, because both change in the same log entry. [`crate::sections`] decides which sections are in effect.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kvorum_proto::authpb::{Permission, Role, User, UserAddOptions, permission::Type};
@@ -31,20 +31,79 @@ pub enum Denial {
     Outdated,
 }
 
-/// Returns the access that the files give to a key.
-///
-/// # Errors
-/// Returns the reason if they give it none.
-pub fn decide(key: &DeclaredKey, ca: &CaState, auth: &AuthStore) -> Result<DeclaredAccess, Denial> {
-    check_usable(key, ca, auth)?;
+/// Decides what access the files give to each key.
+#[derive(Debug)]
+pub struct Grants<'a> {
+    ca: &'a CaState,
+    auth: &'a AuthStore,
+    /// Users that have a certificate or a token.
+    with_credentials: BTreeSet<&'a str>,
+    /// Number of the usable keys with each name, and with each digest.
+    by_name: BTreeMap<&'a str, usize>,
+    by_digest: BTreeMap<&'a [u8], usize>,
+}
 
-    let mut rivals = ca
-        .declared_keys()
-        .filter(|other| (other.user == key.user) != (other.sha256 == key.sha256));
-    if rivals.any(|other| check_usable(other, ca, auth).is_ok()) {
-        return Err(Denial::Conflict);
+impl<'a> Grants<'a> {
+    /// Reads all declared keys once.
+    #[must_use]
+    pub fn new(ca: &'a CaState, auth: &'a AuthStore) -> Self {
+        let mut grants = Self {
+            ca,
+            auth,
+            with_credentials: ca.users_with_credentials().collect(),
+            by_name: BTreeMap::new(),
+            by_digest: BTreeMap::new(),
+        };
+        for key in ca.declared_keys() {
+            if grants.check_usable(key).is_ok() {
+                *grants.by_name.entry(&key.user).or_default() += 1;
+                *grants.by_digest.entry(&key.sha256).or_default() += 1;
+            }
+        }
+        grants
     }
 
+    /// Returns the access of one of the declared keys.
+    ///
+    /// # Errors
+    /// Returns the reason if the files give it none.
+    pub fn decide(&self, key: &DeclaredKey) -> Result<DeclaredAccess, Denial> {
+        self.check_usable(key)?;
+
+        let counts = [
+            self.by_name.get(key.user.as_str()),
+            self.by_digest.get(&key.sha256[..]),
+        ];
+        if counts.into_iter().flatten().any(|count| *count > 1) {
+            return Err(Denial::Conflict);
+        }
+        rights(key, self.ca)
+    }
+
+    fn check_usable(&self, key: &DeclaredKey) -> Result<(), Denial> {
+        let (ca, auth) = (self.ca, self.auth);
+        let is_foreign = auth.user(&key.user).is_some() && !auth.is_declared(&key.user);
+        let is_removed = if ca.has_sections() {
+            rights_in_effect(key, ca).is_none()
+        } else {
+            ca.is_section_removed(key) || ca.declaring_members(key).is_empty()
+        };
+
+        if is_removed {
+            Err(Denial::Removed)
+        } else if ca.is_declared_key_revoked(key) {
+            Err(Denial::Revoked)
+        } else if is_foreign || self.with_credentials.contains(key.user.as_str()) {
+            Err(Denial::NameInUse)
+        } else if ca.client_keys.contains_key(&key.sha256) {
+            Err(Denial::KeyInUse)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+fn rights(key: &DeclaredKey, ca: &CaState) -> Result<DeclaredAccess, Denial> {
     if ca.has_sections() {
         return rights_in_effect(key, ca).cloned().ok_or(Denial::Removed);
     }
@@ -67,27 +126,6 @@ fn rights_in_effect<'a>(key: &DeclaredKey, ca: &'a CaState) -> Option<&'a Declar
         .filter(|section| section.key == key.sha256)?
         .access
         .as_ref()
-}
-
-fn check_usable(key: &DeclaredKey, ca: &CaState, auth: &AuthStore) -> Result<(), Denial> {
-    let is_foreign = auth.user(&key.user).is_some() && !auth.is_declared(&key.user);
-    let is_removed = if ca.has_sections() {
-        rights_in_effect(key, ca).is_none()
-    } else {
-        ca.is_section_removed(key) || ca.declaring_members(key).is_empty()
-    };
-
-    if is_removed {
-        Err(Denial::Removed)
-    } else if ca.is_declared_key_revoked(key) {
-        Err(Denial::Revoked)
-    } else if is_foreign || ca.has_credentials(&key.user) {
-        Err(Denial::NameInUse)
-    } else if ca.client_keys.contains_key(&key.sha256) {
-        Err(Denial::KeyInUse)
-    } else {
-        Ok(())
-    }
 }
 
 /// Describes rights, as in "has administrator access".
@@ -162,8 +200,9 @@ fn accounts(ca: &CaState) -> BTreeMap<String, (User, Role)> {
 
 /// Returns the keys whose access differs from what the files give them, each with the latter.
 fn due_grants(ca: &CaState, auth: &AuthStore) -> Vec<(DeclaredKey, Option<DeclaredAccess>)> {
+    let grants = Grants::new(ca, auth);
     let due = ca.declared_keys().filter_map(|key| {
-        let access = decide(key, ca, auth).ok();
+        let access = grants.decide(key).ok();
         (access != key.granted).then(|| (key.clone(), access))
     });
     due.collect()

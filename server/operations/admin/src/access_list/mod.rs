@@ -39,8 +39,12 @@ pub async fn list(admin: &Admin) -> AccessList {
         }
     }
 
+    let declared = admin.declared_applications();
     let named = names.into_iter();
-    let named = named.map(|(name, credentials)| user(admin, name, credentials, &reports));
+    let named = named.map(|(name, credentials)| {
+        let is_declared = store.is_declared(&name) || declared.contains_key(&name);
+        user(admin, name, credentials, is_declared, &reports)
+    });
     let hosts = credentials::of_hosts(member).into_iter();
     let hosts = hosts.map(|(name, token)| AccessEntry {
         name,
@@ -65,6 +69,7 @@ fn user(
     admin: &Admin,
     name: String,
     credentials: Vec<AccessCredential>,
+    is_declared: bool,
     reports: &Reports,
 ) -> AccessEntry {
     let store = admin.member.auth().store();
@@ -96,7 +101,7 @@ fn user(
 
     AccessEntry {
         kind,
-        is_declared: store.is_declared(&name) || admin.declaration_of(&name).is_some(),
+        is_declared,
         level,
         permissions,
         is_revoked: admin.member.ca_state().is_user_revoked(&name),

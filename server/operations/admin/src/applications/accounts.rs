@@ -1,6 +1,6 @@
 //! Users and roles of applications.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kvorum_admin_api::ErrorCode;
@@ -196,14 +196,18 @@ fn prefix_end(prefix: &str) -> Result<Vec<u8>, AdminError> {
     })
 }
 
-/// Returns the keys of a user that are not revoked, including expired ones, which can still be renewed.
-fn keys<'a>(ca_state: &'a CaState, user: &'a str) -> impl Iterator<Item = &'a ClientKey> {
-    let keys = ca_state.client_keys.values();
-    keys.filter(move |key| key.user == user && !ca_state.is_key_revoked(key))
+/// Returns the keys of each user.
+pub(super) fn keys_by_user(ca_state: &CaState) -> BTreeMap<&str, Vec<&ClientKey>> {
+    let mut keys = BTreeMap::<_, Vec<_>>::new();
+    for key in ca_state.client_keys.values() {
+        keys.entry(key.user.as_str()).or_default().push(key);
+    }
+    keys
 }
 
 /// Returns all applications, sorted by name.
 pub(super) fn list(store: &AuthStore, ca_state: &CaState) -> Vec<Application> {
+    let keys = keys_by_user(ca_state);
     let applications = store.roles().filter_map(|role| {
         let role_name = str::from_utf8(&role.name).ok()?;
         let name = role_name.strip_prefix(ROLE_PREFIX)?;
@@ -228,13 +232,17 @@ pub(super) fn list(store: &AuthStore, ca_state: &CaState) -> Vec<Application> {
                 permissions: summaries(other),
             });
 
+        // An expired key counts, because it can still be renewed.
+        let keys = keys.get(name).into_iter().flatten().copied();
+        let keys = keys.filter(|key| !ca_state.is_key_revoked(key));
+
         Some(Application {
             name: name.to_owned(),
             permissions: summaries(role_name),
             other_roles: other_roles.collect(),
             has_user: user.is_some(),
             has_password: user.is_some_and(|user| !user.password.is_empty()),
-            expires_unix_s: keys(ca_state, name).map(access_end).max(),
+            expires_unix_s: keys.map(access_end).max(),
             ..Application::default()
         })
     });
@@ -353,7 +361,9 @@ impl Accounts<'_> {
                 && token.key_sha256.is_empty()
                 && token.expires_unix_s > now.unix_s()
         });
-        if !has_open_token && keys(&ca_state, name).next().is_none() {
+        let mut keys = ca_state.client_keys.values();
+        let has_key = keys.any(|key| key.user == name && !ca_state.is_key_revoked(key));
+        if !has_open_token && !has_key {
             return Ok(());
         }
 

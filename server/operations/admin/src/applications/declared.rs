@@ -29,7 +29,8 @@ use super::key_group::give_key_to_group;
 use crate::audit::{Actor, AuditRecord};
 use crate::context::Admin;
 use crate::process::DeclaredApplication;
-use crate::{sections, users};
+use crate::sections::{self, Input, InputReader};
+use crate::users;
 
 /// Members race for each change, so this many failed steps in a row are normal.
 const FAILURES_MIN: u32 = 3;
@@ -60,6 +61,9 @@ pub fn check_declared(application: &DeclaredApplication) -> Result<(), AdminErro
 /// Keeps the users, roles and certificate directories of the declared applications in place.
 pub struct DeclaredApplications {
     declared: watch::Receiver<Vec<DeclaredApplication>>,
+    input: InputReader,
+    /// The input of the last step, if that had nothing to change or report. Only the directories can change beside it.
+    settled: Option<Input>,
     /// Set after each report of the sections.
     reported: watch::Receiver<bool>,
     attempted: watch::Sender<bool>,
@@ -81,6 +85,8 @@ impl DeclaredApplications {
     ) -> Self {
         Self {
             declared: admin.process.applications.clone(),
+            input: InputReader::new(&admin.process),
+            settled: None,
             reported,
             attempted,
             backoffs: BTreeMap::new(),
@@ -129,7 +135,13 @@ impl Duty for DeclaredApplications {
     const GRACE: Duration = Duration::from_secs(15);
 
     async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
-        let mut applications = self.declared.borrow_and_update().clone();
+        let input = self.input.read(member);
+        let is_settled = self.settled.take().is_some_and(|last| last.is_same(&input));
+        let declared = input.declarations.applications.iter();
+        let due =
+            declared.filter(|application| !is_settled || application.certificate_dir.is_some());
+        let mut applications = Vec::from_iter(due.cloned());
+
         let has_reported = *self.reported.borrow_and_update();
         let has_leader = member.leader() != 0;
 
@@ -151,11 +163,10 @@ impl Duty for DeclaredApplications {
         let mut result = Err(Failure::Postponed);
         if can_change || applications.is_empty() {
             result = self.reconcile_all(member, &applications).await;
-            let difference = describe_difference(&member.auth().store(), &applications);
-            self.difference.set(
-                member.local_checks(),
-                difference.filter(|_| !follows_sections),
-            );
+            let difference = (!follows_sections)
+                .then(|| describe_difference(&member.auth().store(), &applications));
+            self.difference
+                .set(member.local_checks(), difference.flatten());
         }
 
         // A lost race does not end the first attempt. A learner's promotion is awaited too, because it rejects writes.
@@ -163,6 +174,9 @@ impl Duty for DeclaredApplications {
         if applications.is_empty() || (is_serving && !self.may_have_lost_race()) {
             self.attempted.send_replace(true);
         }
+
+        let is_complete = follows_sections && result.is_ok() && *self.attempted.borrow();
+        self.settled = is_complete.then_some(input);
         result
     }
 

@@ -7,8 +7,9 @@ use kvorum_admin_api::applications::{
     Activity, ApplicationStatus, ApplicationsResponse, CertificateUse,
 };
 use kvorum_admin_api::instances::Instance;
+use kvorum_core::ca::CaState;
 use kvorum_member::{Holdings, MemberHandle};
-use kvorum_proto::kvorumpb::CertificateKind;
+use kvorum_proto::kvorumpb::{CertificateKind, ClientKey};
 use kvorum_types::Timestamp;
 
 use super::accounts;
@@ -32,12 +33,22 @@ pub async fn list(admin: Admin) -> ApplicationsResponse {
         unreachable_members,
     } = instances::collect(&admin).await;
 
-    let mut applications = accounts::list(&member.auth().store(), &member.ca_state());
+    let ca_state = member.ca_state();
+    let keys = accounts::keys_by_user(&ca_state);
+    let mut declared = admin.declared_applications();
+    let now = member.time().now;
+
+    let mut applications = accounts::list(&member.auth().store(), &ca_state);
     for application in &mut applications {
         let name = &application.name;
-        let own = instances.extract_if(.., |instance| instance.user == *name);
-        application.activity = activity(member, name, own.collect());
-        application.declared_in = admin.declaration_of(name);
+        let start = instances.partition_point(|instance| instance.user < *name);
+        let end = instances.partition_point(|instance| instance.user <= *name);
+        let own = Vec::from_iter(instances.drain(start..end));
+
+        let keys = keys.get(name.as_str()).map_or(&[][..], Vec::as_slice);
+        let certificates = certificates(&ca_state, keys, &own, now);
+        application.activity = activity(member, name, own, certificates);
+        application.declared_in = declared.remove(name);
     }
     instances.retain(|instance| instance.last_error.is_some());
 
@@ -55,7 +66,12 @@ pub async fn list(admin: Admin) -> ApplicationsResponse {
     }
 }
 
-fn activity(member: &MemberHandle, name: &str, instances: Vec<Instance>) -> Activity {
+fn activity(
+    member: &MemberHandle,
+    name: &str,
+    instances: Vec<Instance>,
+    certificates: Vec<CertificateUse>,
+) -> Activity {
     let holdings = member.holdings(name);
     Activity {
         status: status(&instances, &holdings),
@@ -67,7 +83,7 @@ fn activity(member: &MemberHandle, name: &str, instances: Vec<Instance>) -> Acti
         watchers: instances.iter().map(|one| one.watchers).sum(),
         leases: holdings.leases,
         storage_bytes: holdings.data_bytes,
-        certificates: certificates(member, name, &instances),
+        certificates,
         instances,
     }
 }
@@ -102,14 +118,17 @@ fn status(instances: &[Instance], holdings: &Holdings) -> ApplicationStatus {
 }
 
 /// Returns the latest certificate of each of a user's keys, newest first.
-fn certificates(member: &MemberHandle, user: &str, instances: &[Instance]) -> Vec<CertificateUse> {
-    let ca_state = member.ca_state();
-    let now = member.time().now;
-
-    let keys = ca_state.client_keys.values();
-    let own = keys.filter(|key| key.user == user && key.kind() == CertificateKind::Client);
+fn certificates(
+    ca_state: &CaState,
+    keys: &[&ClientKey],
+    instances: &[Instance],
+    now: Timestamp,
+) -> Vec<CertificateUse> {
+    let own = keys
+        .iter()
+        .filter(|key| key.kind() == CertificateKind::Client);
     let mut certificates = Vec::from_iter(own.map(|key| {
-        let certificate = key_summary(&ca_state, key, now);
+        let certificate = key_summary(ca_state, key, now);
         let holders = instances.iter();
         let holders = holders.filter(|one| one.certificate.as_ref() == Some(&certificate.serial));
         let last_seen = holders.clone().map(|one| one.last_seen_unix_ms).max();

@@ -18,7 +18,7 @@ use kvorum_trust::SectionReporter;
 use crate::applications::accounts::{check_name, permissions};
 use crate::context::Admin;
 use crate::process::DeclaredUser;
-use crate::sections;
+use crate::sections::{self, Input, InputReader};
 
 const NOT_SET_UP: Condition = Condition::new(
     CheckName::ApplicationSetup,
@@ -70,10 +70,31 @@ pub fn section(
     })
 }
 
+struct Warnings {
+    differences: Option<String>,
+    denials: Option<String>,
+}
+
+impl Warnings {
+    fn about(input: &Input, member: &MemberHandle) -> Self {
+        let users = &input.declarations.users;
+        let differences = || warnings::describe_differences(users, &input.ca, &input.members);
+        Self {
+            differences: (!sections::are_reported(member))
+                .then(differences)
+                .flatten(),
+            denials: warnings::describe_denials(users, &input.ca, &input.auth),
+        }
+    }
+}
+
 /// Reports this member's sections, and warns of those that are not in effect.
 pub struct DeclaredUsers {
     admin: Admin,
+    input: InputReader,
     reporter: SectionReporter,
+    /// The input of the last step, and the warnings about its users.
+    last: Option<(Input, Warnings)>,
     difference: LastingCondition,
 }
 
@@ -82,7 +103,9 @@ impl DeclaredUsers {
     #[must_use]
     pub fn new(admin: Admin) -> Self {
         Self {
+            input: InputReader::new(&admin.process),
             admin,
+            last: None,
             reporter: SectionReporter::default(),
             difference: LastingCondition::new(DECLARED_DIFFERENTLY, Self::GRACE),
         }
@@ -98,20 +121,24 @@ impl Duty for DeclaredUsers {
     const GRACE: Duration = Duration::from_secs(5);
 
     async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
-        let users = self.admin.process.users.borrow_and_update().clone();
         if member.leader() == 0 || member.ca_state().is_locking_out() {
             return Err(Failure::Postponed);
         }
 
-        let problem = report(&self.admin, &mut self.reporter, &users).await.err();
-        let (ca, auth) = (member.ca_state(), member.auth().store());
+        let users = &self.input.declarations().users;
+        let problem = report(&self.admin, &mut self.reporter, users).await.err();
 
-        let difference = (problem.is_none() && !sections::are_reported(member))
-            .then(|| warnings::describe_differences(&users, &ca, &member.members()))
-            .flatten();
+        let input = self.input.read(member);
+        self.last.take_if(|(last, _)| !last.is_same(&input));
+        let (_, warnings) = self.last.get_or_insert_with(|| {
+            let warnings = Warnings::about(&input, member);
+            (input, warnings)
+        });
+
+        let difference = warnings.differences.clone().filter(|_| problem.is_none());
         self.difference.set(member.local_checks(), difference);
 
-        let problem = problem.or_else(|| warnings::describe_denials(&users, &ca, &auth));
+        let problem = problem.or_else(|| warnings.denials.clone());
         problem.map_or(Ok(()), |problem| Err(Failure::Transient(problem)))
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kvorum_core::MemberId;
 use kvorum_core::auth::AuthStore;
 use kvorum_core::ca::{CaState, declared_serial};
-use kvorum_core::declared_users::{Denial, decide, describe};
+use kvorum_core::declared_users::{Denial, Grants, describe};
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::{DeclaredFile, DeclaredKey, UserSection};
 
@@ -20,10 +20,11 @@ pub(super) fn describe_denials(
     ca: &CaState,
     auth: &AuthStore,
 ) -> Option<String> {
+    let grants = Grants::new(ca, auth);
     let describe_user = |DeclaredUser { section, source }: &DeclaredUser| {
         let key = ca.declared_key(section)?;
         let name = &key.user;
-        let reason = match decide(key, ca, auth).err()? {
+        let reason = match grants.decide(key).err()? {
             Denial::Removed | Denial::Conflict => return None,
             Denial::Revoked => describe_revocation(key, ca),
             Denial::Outdated => "this file is from before its rights were changed. Install the current file; to give it these \

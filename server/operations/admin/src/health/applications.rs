@@ -62,9 +62,9 @@ impl Duty for SizeMeasurement {
 /// Returns a warning for each share that a user has nearly used up. `previous` is the result of the last evaluation.
 pub(super) fn shares(member: &MemberHandle, previous: &[HealthCheck]) -> Vec<HealthCheck> {
     let mut checks = Vec::new();
-    for user in member.auth().store().restricted_users() {
+    for user in &member.large_holders() {
         let held = member.holdings(user);
-        let threshold = if previous.iter().any(|check| check.subject == user) {
+        let threshold = if previous.iter().any(|check| check.subject == *user) {
             CLEAR_PERCENT
         } else {
             NEAR_LIMIT_PERCENT

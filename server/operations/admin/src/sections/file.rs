@@ -7,25 +7,17 @@ use kvorum_member::duty::Failure;
 use kvorum_proto::kvorumpb::{DeclaredAccess, Section, SectionFile, SectionKind};
 
 use super::channels;
-use crate::process::{DeclaredApplication, DeclaredChannels, DeclaredUser, ProcessInfo};
+use crate::process::{DeclaredApplication, DeclaredChannels, DeclaredUser};
 
 /// What this member's file declares.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) struct Declarations {
-    applications: Vec<DeclaredApplication>,
-    users: Vec<DeclaredUser>,
-    channels: DeclaredChannels,
+#[derive(Debug)]
+pub(crate) struct Declarations {
+    pub(crate) applications: Vec<DeclaredApplication>,
+    pub(crate) users: Vec<DeclaredUser>,
+    pub(super) channels: DeclaredChannels,
 }
 
 impl Declarations {
-    pub(super) fn of(process: &ProcessInfo) -> Self {
-        Self {
-            applications: process.applications.borrow().clone(),
-            users: process.users.borrow().clone(),
-            channels: process.channels.borrow().clone(),
-        }
-    }
-
     /// Returns the sections. A channel whose credentials cannot be read is as in `last`, or else [unread](fill_unread).
     pub(super) async fn to_file(
         &self,

@@ -4,28 +4,26 @@
 mod channels;
 mod differences;
 mod file;
+mod input;
 mod reporter;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
-use kvorum_core::MemberId;
-use kvorum_core::auth::AuthStore;
 use kvorum_core::ca::CaState;
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::sections::is_settled;
 use kvorum_member::MemberHandle;
 use kvorum_member::duty::{self, Duty, Failure, LastingCondition, Needs};
-use kvorum_proto::etcdserverpb::Member;
 use kvorum_telemetry::Condition;
 use tokio::sync::watch;
 
 use crate::context::Admin;
-use file::Declarations;
 use reporter::Reporter;
 
 pub(crate) use file::key_access;
+pub(crate) use input::{Input, InputReader};
 
 /// Time in which the hosts reload one after the other.
 const DIFFERENCE_GRACE: Duration = Duration::from_secs(5);
@@ -41,43 +39,11 @@ pub(crate) fn are_reported(member: &MemberHandle) -> bool {
     member.feature_level().level >= FeatureLevel::V0_7
 }
 
-/// All that a step depends on.
-struct Input {
-    declarations: Declarations,
-    ca: Arc<CaState>,
-    auth: Arc<AuthStore>,
-    members: Vec<Member>,
-    unreachable: Vec<MemberId>,
-    is_leader: bool,
-}
-
-impl Input {
-    fn of(admin: &Admin) -> Self {
-        let member = &admin.member;
-        Self {
-            declarations: Declarations::of(&admin.process),
-            ca: member.ca_state(),
-            auth: member.auth().store(),
-            members: member.members(),
-            unreachable: member.cluster().unreachable_members(),
-            is_leader: member.is_leader(),
-        }
-    }
-
-    fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.ca, &other.ca)
-            && Arc::ptr_eq(&self.auth, &other.auth)
-            && self.is_leader == other.is_leader
-            && self.members == other.members
-            && self.unreachable == other.unreachable
-            && self.declarations == other.declarations
-    }
-}
-
 /// Keeps the cluster's copy of this member's sections up to date, and warns while the hosts' files differ.
 pub struct Sections {
     admin: Admin,
     ca_changes: watch::Receiver<Arc<CaState>>,
+    input: InputReader,
     reporter: Reporter,
     attempted: watch::Sender<bool>,
     /// The input of the last step if that had nothing to report, and the differences that it has found.
@@ -90,9 +56,11 @@ impl Sections {
     #[must_use]
     pub fn new(admin: Admin, attempted: watch::Sender<bool>) -> Self {
         channels::publish(&admin);
+        let mut input = InputReader::new(&admin.process);
         Self {
             ca_changes: admin.member.watch_ca_state(),
-            reporter: Reporter::new(Declarations::of(&admin.process)),
+            reporter: Reporter::new(input.declarations()),
+            input,
             admin,
             attempted,
             settled: None,
@@ -138,7 +106,7 @@ impl Duty for Sections {
     const GRACE: Duration = Duration::from_secs(15);
 
     async fn step(&mut self, member: &MemberHandle) -> Result<(), Failure> {
-        let input = Input::of(&self.admin);
+        let input = self.input.read(member);
         if !are_reported(member) {
             self.reporter = Reporter::new(input.declarations);
             return Ok(());

@@ -3,6 +3,8 @@
 //! Only the host can tell an edit from an old file: a reverted disk has the file and the data directory of the same moment, while
 //! the cluster knows a later report. So the member keeps its last report in its data directory, and compares the file with that.
 
+use std::sync::Arc;
+
 use kvorum_core::ca::{is_same_section, section_id, section_in};
 use kvorum_member::duty::Failure;
 use kvorum_member::{AuthInfo, MemberHandle};
@@ -16,14 +18,14 @@ use super::file::{Declarations, fill_unread};
 
 pub(super) struct Reporter {
     /// What the file has declared when this member could first have reported it. That is no edit.
-    first: Declarations,
+    first: Arc<Declarations>,
     /// The file from which a difference is an edit; `None` until the first attempt to report.
     last: Option<SectionFile>,
     is_saved: bool,
 }
 
 impl Reporter {
-    pub(super) const fn new(first: Declarations) -> Self {
+    pub(super) const fn new(first: Arc<Declarations>) -> Self {
         Self {
             first,
             last: None,

@@ -5,6 +5,7 @@
 
 mod measure;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
@@ -15,6 +16,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::command::Op;
 
 use crate::handle::MemberHandle;
+use crate::state::memory::capacity_check::ESSENTIAL_OWN_LEASES;
 use crate::state::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
 use crate::state::shares::rule::{Share, added_max, for_each_put};
 use crate::state::shares::{Estimate, PendingWrite};
@@ -168,11 +170,28 @@ impl MemberHandle {
     /// Returns `true` if the store is so full that the keys of a user may be near their share.
     #[must_use]
     pub fn needs_key_measurement(&self) -> bool {
-        let is_half_full = |share: &Share| share.used > share.capacity / 2;
-        let shares = self.key_shares(Usage::default());
-
         let has_share = |user: &str| self.has_share(user);
-        shares.iter().any(is_half_full) && self.auth().store().restricted_users().any(has_share)
+        self.is_half_full() && self.auth().store().restricted_users().any(has_share)
+    }
+
+    fn is_half_full(&self) -> bool {
+        let mut shares = self.key_shares(Usage::default()).into_iter();
+        shares.any(|share| share.used > share.capacity / 2)
+    }
+
+    /// Returns the users who may be near a share, without looking at the others while the store has room.
+    #[must_use]
+    pub fn large_holders(&self) -> BTreeSet<String> {
+        let shares = &self.shared.shares;
+        let mut names = shares.owners_of_leases(ESSENTIAL_OWN_LEASES);
+        if let Some(measurement) = shares.measurement().filter(|_| self.is_half_full()) {
+            let writers = measurement.writers.iter();
+            names.extend(writers.map(|(writer, _)| writer.name.clone()));
+        }
+
+        let users = self.auth().store();
+        names.retain(|name| users.user(name).is_some());
+        names
     }
 
     /// Returns what a user holds. See [`Self::measure_keys`].

@@ -30,7 +30,7 @@ const LEASE_BYTES: usize = 640;
 /// Number of leases up to which short ones are granted even if a pool is full, so that locks keep working.
 const ESSENTIAL_LEASES: usize = 2048;
 /// Number of leases that each user gets even if others have filled a pool.
-const ESSENTIAL_OWN_LEASES: usize = 256;
+pub(crate) const ESSENTIAL_OWN_LEASES: usize = 256;
 /// Longest TTL of an ordinary lease, in seconds. Such leases do not pile up.
 const SHORT_TTL_MAX_S: i64 = 600;
 /// Number of watchers up to which a stream is ordinary.

@@ -5,7 +5,7 @@
 
 pub(crate) mod rule;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -148,6 +148,14 @@ impl Shares {
         } else {
             leases.counts.get(user).copied().unwrap_or_default()
         }
+    }
+
+    /// Returns the users who have at least this many leases.
+    pub(crate) fn owners_of_leases(&self, count_min: usize) -> BTreeSet<String> {
+        let leases = self.leases.lock();
+        let counts = leases.counts.iter();
+        let large = counts.filter(|(_, count)| **count >= count_min);
+        large.map(|(name, _)| name.to_string()).collect()
     }
 
     pub(crate) fn lease_ids(&self, user: &str) -> Vec<LeaseId> {
