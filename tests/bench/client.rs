@@ -203,7 +203,11 @@ impl Client {
     }
 
     /// Calls a method of the `Auth` service, and ignores the content of its response.
-    async fn auth(&mut self, method: &str, request: impl Message + 'static) -> Result<()> {
+    pub(crate) async fn auth(
+        &mut self,
+        method: &str,
+        request: impl Message + 'static,
+    ) -> Result<()> {
         self.ensure_connected().await?;
         let path = format!("/etcdserverpb.Auth/{method}").parse()?;
         let codec = ProstCodec::<_, ()>::default();

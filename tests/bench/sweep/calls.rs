@@ -4,8 +4,10 @@ use std::{sync::mpsc, thread};
 
 use anyhow::{Context as _, Result, ensure};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use kvorum_proto::authpb::{Permission, permission::Type};
 use kvorum_proto::etcdserverpb::{self as pb, watch_request::RequestUnion};
 use kvorum_test_support::Rng;
+use serde_json::{Value, json};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
@@ -163,6 +165,45 @@ pub(super) fn past_events(testbed: &mut Testbed, count: u64) -> Result<Sample> {
         }
         Ok(())
     })
+}
+
+pub(super) fn grants(testbed: &mut Testbed, count: u64) -> Result<Sample> {
+    const ROLE: &str = "granted";
+
+    let mut client = testbed.connect()?.remove(0);
+    let role = pb::AuthRoleAddRequest { name: ROLE.into() };
+    testbed.block_on(client.auth("RoleAdd", role))?;
+
+    repeat(testbed, count, 1, async |mut client, number| {
+        let request = pb::AuthRoleGrantPermissionRequest {
+            name: ROLE.into(),
+            perm: Some(Permission {
+                perm_type: Type::Readwrite.into(),
+                key: format!("/granted/{number}").into(),
+                ..Permission::default()
+            }),
+        };
+        client.auth("RoleGrantPermission", request).await
+    })
+}
+
+/// Creates the Kubernetes namespace `shop` with `count` objects, and marks it for deletion.
+pub(super) fn add_namespace(testbed: &mut Testbed, count: u64) -> Result<Sample> {
+    let put = |path: &str, kind: &str, metadata: Value| {
+        let object = json!({"apiVersion": "v1", "kind": kind, "metadata": metadata});
+        pb::PutRequest::new(format!("/registry/{path}"), object.to_string())
+    };
+    let namespace = |metadata| [put("namespaces/shop", "Namespace", metadata)];
+    let objects = (0..count).map(|number| {
+        let metadata = json!({"uid": format!("map-{number}")});
+        put(&format!("configmaps/shop/{number}"), "ConfigMap", metadata)
+    });
+
+    testbed.put_all(&namespace(json!({"uid": "shop"})))?;
+    testbed.put_all(&Vec::from_iter(objects))?;
+    let marked = json!({"uid": "shop", "deletionTimestamp": "2026-12-01T14:05:00Z"});
+    testbed.put_all(&namespace(marked))?;
+    Ok(Sample::default())
 }
 
 pub(super) fn restart(testbed: &mut Testbed, _: u64) -> Result<Sample> {

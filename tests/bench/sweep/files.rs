@@ -47,8 +47,8 @@ pub(super) fn write_tree(testbed: &mut Testbed, count: u64) -> Result<Sample> {
     Ok(Sample::default())
 }
 
-/// Times a put until a running exporter has replaced its file.
-pub(super) fn follow(testbed: &mut Testbed, count: u64) -> Result<Sample> {
+/// Times a put until a running exporter has replaced its file, with or without a check before that.
+pub(super) fn follow<const CHECKS: bool>(testbed: &mut Testbed, count: u64) -> Result<Sample> {
     let folder = format!("files-{}", testbed.unused_keys(1).0);
     let mut random = Rng::with_seed(testbed.inputs.seed);
     let keys = inputs::keys(&format!("/{folder}/"), count - 1, &mut random);
@@ -78,6 +78,9 @@ pub(super) fn follow(testbed: &mut Testbed, count: u64) -> Result<Sample> {
     command.args(["keys", "export", &format!("/{folder}/"), "--follow"]);
     command.arg("--out-dir").arg(&out_dir);
     command.arg("--data-dir").arg(testbed.server.data_dir());
+    if CHECKS {
+        command.args(["--check", r#"test -s "$KVORUM_DIR/marker""#]);
+    }
     let exporter = Process::spawn(command, "exporter");
     wait_for("old").with_context(|| exporter.log())?;
     testbed.settle();

@@ -5,7 +5,7 @@ use super::{
     calls, files,
     inputs::FULL_SIZE as ALL,
     row::{Group, Row, call, curl, own, page, pair, same, step},
-    testbed::{CHANGE_FILES, Setup},
+    testbed::{CHANGE_FILES, DECLARED, Setup},
 };
 
 #[rustfmt::skip]
@@ -16,12 +16,15 @@ pub(super) const GROUPS: &[Group] = &[
     Group { name: "ctl", setup: Setup::Compared, rows: CTL },
     Group { name: "keys", setup: Setup::Own, rows: KEYS },
     Group { name: "backup", setup: Setup::Own, rows: BACKUP },
+    Group { name: "past", setup: Setup::Own, rows: PAST },
     Group { name: "admin", setup: Setup::Own, rows: ADMIN },
+    Group { name: "declared", setup: Setup::Declared, rows: SECTIONS },
     Group { name: "console", setup: Setup::Own, rows: CONSOLE },
     Group { name: "s3", setup: Setup::ChangeFiles, rows: S3 },
 ];
 
 const V0_6: [u32; 2] = [0, 6];
+const V0_7: [u32; 2] = [0, 7];
 /// Number of keys in the files that are imported.
 const IMPORTED: u64 = 200_000;
 
@@ -30,6 +33,7 @@ const GRPC: &[Row] = &[
     call("{} gets, 1 client", calls::gets).of(3000),
     call("{} lease renewals, 1 client", calls::renewals).of(3000),
     call("RangeStream of {} keys", calls::stream_store).of(ALL),
+    call("grant {} permissions to a role", calls::grants).of(3000).writes(),
     call("restart after `kill -9` with {} keys", calls::restart).of(ALL).writes(),
 ];
 
@@ -86,11 +90,14 @@ const SAVE_REVISION: Row =
 
 #[rustfmt::skip]
 const KEYS: &[Row] = &[
+    SAVE_REVISION,
     own("`list` a folder of folders", "kvorum keys list /app/"),
     own("`history` of a key", "kvorum keys history /app/last"),
+    own("`history --revision` of a key", "kvorum keys history /app/last --revision $(<revision)").since(V0_7),
     own("`export` {} keys as YAML", "kvorum keys export /app/").of(ALL),
     own("`export` {} keys as JSON", "kvorum keys export /app/ --json").of(ALL),
-    call("`export --follow`, from a put to {} new files", files::follow).of(1000).since(V0_6),
+    call("`export --follow`, from a put to {} new files", files::follow::<false>).of(1000).since(V0_6),
+    call("`export --follow --check`, from a put to {} new files", files::follow::<true>).of(1000).since(V0_7),
     call("", files::write_maps).of(IMPORTED).writes(),
     own("`import --dry-run` of {} keys", "kvorum keys import first.json --dry-run").of(IMPORTED),
     own("`import` {} keys", "kvorum keys import first.json --yes").of(IMPORTED).writes(),
@@ -105,6 +112,7 @@ const KEYS: &[Row] = &[
     own("`delete-prefix` of {} keys", "kvorum keys delete-prefix /moved/ --yes").of(IMPORTED).writes(),
     call("", files::write_tree).of(5000).writes(),
     own("`import` {} files", "kvorum keys import tree --prefix /tree/ --yes").of(5000).writes(),
+    own("`import --dry-run --exclude` of {} files", "kvorum keys import tree --prefix /tree/ --exclude /tree/$(ls tree | head -1)/ --dry-run").of(5000).since(V0_7),
     own("`export` {} files", "kvorum keys export /tree/ --out-dir $NEW").of(5000),
 ];
 
@@ -120,6 +128,27 @@ const BACKUP: &[Row] = &[
     own("`backup browse` in {} keys", "kvorum backup browse $FOLDER").of(ALL).writes(),
     own("`restore --dry-run` of {} keys", "KVORUM_DATA_DIR=$NEW kvorum restore --from $PWD/backups --recovery-key recovery.key --name new --dry-run").of(ALL),
     own("`restore` {} keys", "KVORUM_DATA_DIR=$NEW kvorum restore --from $PWD/backups --recovery-key recovery.key --name new").of(ALL),
+];
+
+/// Number of keys that change before the compaction.
+const CHANGED: u64 = 20_000;
+
+/// After the compaction, only the backups have the answers. A member caches what it has read, so each row runs once.
+#[rustfmt::skip]
+const PAST: &[Row] = &[
+    step(SET_UP_BACKUPS),
+    call("", files::write_maps).of(CHANGED).writes(),
+    step("kvorum keys import first.json --yes; kvorum put /app/last older"),
+    SAVE_REVISION,
+    step("mv revision imported; kvorum keys import second.json --prefix /import/ --prune --yes; kvorum put /app/last old"),
+    call("", calls::add_namespace).of(2000).writes(),
+    step("kvorum del --prefix /registry/configmaps/; kvorum del /registry/namespaces/shop; kvorum put /app/last new"),
+    SAVE_REVISION,
+    step("kvorum backup now; kvorum compaction --physical $(<revision)"),
+    own("`history` of a key", "kvorum keys history /app/last --json | grep older").writes().since(V0_7),
+    own("`changes` after two imports of {} keys", "kvorum keys changes /import/ | grep '~[0-9]'").of(CHANGED).writes().since(V0_7),
+    own("`rollback` {} keys", "kvorum keys rollback --prefix /import/ --revision $(<imported) --prune --yes").of(CHANGED).writes(),
+    own("`rollback --namespace` with {} objects", "kvorum keys rollback --namespace shop --yes").of(2000).writes().since(V0_7),
 ];
 
 #[rustfmt::skip]
@@ -145,6 +174,16 @@ const ADMIN: &[Row] = &[
     own("`logs`", "kvorum logs"),
     own("`doctor`", "kvorum doctor >$NEW || grep '^NOTE no-backups' $NEW"),
     own("`doctor --bundle`", "kvorum doctor --bundle $NEW || tar -tzf $NEW | grep status.json"),
+];
+
+/// The CPU time of the last row is that of an idle member.
+#[rustfmt::skip]
+const SECTIONS: &[Row] = &[
+    step("timeout 60 bash -c 'until kvorum user get user-0; do sleep 0.1; done'"),
+    own("`status` with {} users and applications each", "kvorum status").of(DECLARED).since(V0_6),
+    own("`app list` of {} applications", "kvorum app list").of(DECLARED).since(V0_6),
+    own("`access` with {} users and applications each", "kvorum access").of(DECLARED).since(V0_6),
+    own("5 s without requests, with {} users and applications each", "sleep 5").of(DECLARED).since(V0_6),
 ];
 
 #[rustfmt::skip]

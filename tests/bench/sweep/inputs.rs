@@ -103,6 +103,18 @@ pub(super) fn value(fields_max: u32, random: &mut Rng) -> String {
     }
 }
 
+/// Returns a configuration file with this many users, and as many applications.
+pub(super) fn sections(count: u64) -> String {
+    let mut file = String::new();
+    for number in 0..count {
+        let user = format!("[users.user-{number}]\nprefix = '/user/{number}/'");
+        let key = format!("public-key = 'sha256:{number:064x}'");
+        let application = format!("[applications.app-{number}]\nprefix = '/app/{number}/'");
+        let _ = writeln!(file, "{user}\n{key}\n{application}");
+    }
+    file
+}
+
 fn word(random: &mut Rng) -> &'static str {
     WORDS[random.usize(..WORDS.len())]
 }

@@ -15,7 +15,7 @@ use tokio::runtime::Runtime;
 
 use super::{
     console::Console,
-    inputs::{Inputs, LAST_KEY, scaled},
+    inputs::{Inputs, LAST_KEY, scaled, sections},
     meter::{self, Sample},
 };
 use crate::{
@@ -27,6 +27,8 @@ use crate::{
 
 /// Number of change files in S3 at the full size.
 pub(super) const CHANGE_FILES: u64 = 100;
+/// Number of the users, and of the applications, in the configuration file at the full size.
+pub(super) const DECLARED: u64 = 2000;
 const ROUND_TRIP: Duration = Duration::from_millis(50);
 const PUTS_PER_TRANSACTION: usize = 100;
 const TRANSACTIONS_IN_FLIGHT: usize = 4;
@@ -44,6 +46,8 @@ pub(super) enum Setup {
     Own,
     /// One empty member of kvorum, whose backups in a distant S3 consist of a snapshot and change files.
     ChangeFiles,
+    /// One empty member of kvorum, whose configuration file declares many users and applications.
+    Declared,
 }
 
 impl Setup {
@@ -94,6 +98,13 @@ impl Testbed {
                 binary.extra_flags.push(allowed);
                 Server::start_sole_member(binary, dir)?
             }
+            Setup::Declared => {
+                let file = dir.join("kvorum.toml");
+                fs::write(&file, sections(scaled(DECLARED, inputs.keys())))?;
+                let config = format!("--config={}", file.display());
+                binary.extra_flags.push(config);
+                Server::start_sole_member(binary, dir)?
+            }
         };
         let mut testbed = Self {
             setup,
@@ -113,7 +124,7 @@ impl Testbed {
                 testbed.put_all(&[pb::PutRequest::new(LAST_KEY, "needle")])?;
             }
             Setup::ChangeFiles => testbed.save_change_files()?,
-            Setup::Cluster => {}
+            Setup::Cluster | Setup::Declared => {}
         }
         testbed.settle();
         Ok(testbed)
