@@ -1,4 +1,4 @@
-//! The rows of the table in `assets/manual/declared-cluster.md`.
+//! The rows of the table in `server/decisions/sections.md`.
 
 mod random;
 mod site;
