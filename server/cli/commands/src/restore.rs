@@ -35,8 +35,9 @@ const AFTER_HELP: &str = "\
 Creates a new cluster; to restore keys into a running one, use `kvorum keys rollback`.
 
 Run this command on one host. As root on a host with the kvorum package, it also starts the
-service; otherwise, pass the settings that the member will use. To add more members, run
-`kvorum token create` on this host and `kvorum join` on the others.
+service; otherwise, pass the settings that the member will use. The empty hosts of a declared cluster
+then join by themselves. Otherwise, run `kvorum token create` on this host and `kvorum join` on the
+others.
 
 Keys and leases are restored as of the restore point. Access that has ended since stays ended, and
 each user gets only the rights that it has both then and in the latest state. The CA and settings
@@ -417,15 +418,15 @@ pub(crate) fn create_first_member(
     let output = create(&settings)?;
     Ok(format!(
         "{output}This is a new cluster: keep the members of the original one stopped, or both may accept writes.\n\
-         Start this member with the same settings, then add the others:\n{}",
+         Start this member with the same settings if it is not running, then add the others:\n{}",
         join_instructions(&settings, &connection)
     ))
 }
 
 fn join_instructions(settings: &HostSettings, connection: &ConnectionFlags) -> String {
     if settings.formation.is_some() {
-        return "  run `kvorum recover set-aside` on the other hosts in the members setting, and start kvorum; they join by \
-                themselves\n"
+        return "  the other hosts in the members setting join by themselves once they run and are empty\n  \
+                run `kvorum recover set-aside` on those that still have data of the original cluster\n"
             .to_owned();
     }
 
