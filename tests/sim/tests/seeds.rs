@@ -236,7 +236,7 @@ fn detects_trusted_torn_tail() {
 /// Only one seed in a few hundred shows it, so the search starts at the last one that did.
 #[test]
 fn detects_forgotten_members() {
-    assert_detected_from(171, Mutant::ForgottenMembers, Profile::Growth, 1_000, 2_000);
+    assert_detected_from(325, Mutant::ForgottenMembers, Profile::Growth, 1_000, 2_000);
 }
 
 #[test]
