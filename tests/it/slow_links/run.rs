@@ -19,7 +19,7 @@ use super::work::{self, Call, Kind, Library, REPORTS, Round, Script};
 /// Index of the server in the proxy's network. The clients follow.
 const SERVER: usize = 0;
 /// Time after which a round is taken to hang.
-const ROUND_TIMEOUT: Duration = work::STALL.saturating_add(WAIT_TIMEOUT.saturating_mul(8));
+const ROUND_TIMEOUT: Duration = work::STALL.saturating_add(WAIT_TIMEOUT.saturating_mul(4));
 /// Time between two calls of a healthy client.
 const PACE: Duration = Duration::from_secs(1);
 

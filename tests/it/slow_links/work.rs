@@ -172,6 +172,8 @@ impl Generator {
     }
 
     /// Responses that would fill the memory of a small member.
+    ///
+    /// The link has no delay. After a pause, the Go client may keep its window at 64 KiB, and then needs a round trip for each.
     fn stalled_lists(&mut self) -> Round {
         let mut calls = vec![REPORTS.call(Kind::List); 3];
         calls.push(REPORTS.call(Kind::Watch));
@@ -181,7 +183,7 @@ impl Generator {
         };
         Round {
             name: "stalled lists",
-            link: self.link(0),
+            link: LinkFaults::default(),
             pause: Some(pause),
             calls,
         }
