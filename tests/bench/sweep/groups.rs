@@ -146,7 +146,7 @@ const PAST: &[Row] = &[
     SAVE_REVISION,
     step("kvorum backup now; kvorum compaction --physical $(<revision)"),
     own("`history` of a key", "kvorum keys history /app/last --json | grep older").writes().since(V0_7),
-    own("`changes` after two imports of {} keys", "kvorum keys changes /import/ | grep '~[0-9]'").of(CHANGED).writes().since(V0_7),
+    own("`changes` after two imports of {} keys", "kvorum keys changes /import/ | grep ' [+~][0-9]'").of(CHANGED).writes().since(V0_7),
     own("`rollback` {} keys", "kvorum keys rollback --prefix /import/ --revision $(<imported) --prune --yes").of(CHANGED).writes(),
     own("`rollback --namespace` with {} objects", "kvorum keys rollback --namespace shop --yes").of(2000).writes().since(V0_7),
 ];
