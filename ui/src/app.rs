@@ -89,7 +89,7 @@ fn RootView() -> impl IntoView {
         _ => Screen::Login,
     });
 
-    // The router updates the address bar only once it is told that the page has rendered, and only `Shell` has routes that tell it.
+    // The router updates the address bar only after a notice that the page has rendered, and only the routes of `Shell` send one.
     let router: BrowserUrl = expect_context();
     Effect::new(move || {
         path.track();
