@@ -190,7 +190,7 @@ pub struct FlushMetadata {
     pub applied: Index,
     /// Term of that entry.
     pub term: Term,
-    /// Writes to the lease and meta tables since the previous flush, in order.
+    /// Writes to the lease and meta tables since the previous flush. The last write of a row counts.
     pub writes: Vec<MetadataWrite>,
 }
 

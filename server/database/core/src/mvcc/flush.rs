@@ -11,8 +11,6 @@ use crate::types::Revision;
 
 /// Maximum number of records evicted from the cache per lock of the store.
 const EVICTIONS_MAX: usize = 1024;
-/// Memory of a small write to the lease or meta table, in bytes. Grants and revocations cause no other writes.
-const METADATA_WRITE_BYTES: usize = size_of::<MetadataWrite>() + 32;
 
 /// Range of records and metadata to write in one flush.
 #[derive(Clone, Debug)]
@@ -98,7 +96,7 @@ impl MvccStore {
     /// Returns the number of written bytes that no flush has started to write.
     #[must_use]
     pub fn bytes_since_flush(&self) -> usize {
-        self.recent.bytes_since_flush() + self.metadata_writes.len() * METADATA_WRITE_BYTES
+        self.recent.bytes_since_flush() + self.metadata_writes.bytes()
     }
 
     /// Returns an upper bound on the disk space that the next flush needs for its records, in bytes.

@@ -21,6 +21,7 @@ pub mod key_scan;
 pub mod listing_summary;
 pub mod logical_size;
 pub mod op_counts;
+mod pending_metadata;
 pub mod prefix_listing;
 pub mod prefix_usage;
 pub mod range;

@@ -15,6 +15,7 @@ use super::key_counts::KeyCounts;
 use super::key_index::{KeyIndex, LatestVersion, index_bytes};
 use super::key_map::{Key, KeyMap};
 use super::logical_size::LogicalSize;
+use super::pending_metadata::PendingMetadata;
 use super::recent_records::RecentRecords;
 use super::stamp::{self, Cause};
 use super::state_digest::{HistoryPosition, StateDigest};
@@ -47,7 +48,6 @@ pub(super) struct AppliedState {
     pub(super) index: Index,
     pub(super) term: Term,
     pub(super) current: i64,
-    metadata_writes: usize,
     pub(super) digest: u64,
     pub(super) history_digest: u64,
 }
@@ -61,7 +61,7 @@ pub struct MvccStore {
     pub(crate) recent: RecentRecords,
     pub(super) records: Arc<dyn RecordReader>,
     pub(super) size: LogicalSize,
-    pub(super) metadata_writes: Vec<MetadataWrite>,
+    pub(super) metadata_writes: PendingMetadata,
     current: i64,
     compact_revision: i64,
     /// The keys that exist, with their latest records.
@@ -117,7 +117,7 @@ impl MvccStore {
             recent: RecentRecords::new(Revision::last_of(1), recent_bytes),
             records,
             size: LogicalSize::default(),
-            metadata_writes: Vec::new(),
+            metadata_writes: PendingMetadata::default(),
             current: 1,
             compact_revision: -1,
             live: Tally::default(),
@@ -194,11 +194,11 @@ impl MvccStore {
             "entry {index} of term {term} is applied after {before:?}"
         );
 
+        self.metadata_writes.complete_entry();
         self.applied_state = AppliedState {
             index,
             term,
             current: self.current,
-            metadata_writes: self.metadata_writes.len(),
             digest: self.digest.value(),
             history_digest: self.history_digest.value(),
         };
@@ -206,12 +206,7 @@ impl MvccStore {
 
     /// Takes the metadata writes of completely applied entries.
     pub(super) fn take_applied_state(&mut self) -> (AppliedState, Vec<MetadataWrite>) {
-        let rest = self
-            .metadata_writes
-            .split_off(self.applied_state.metadata_writes);
-        let writes = std::mem::replace(&mut self.metadata_writes, rest);
-        self.applied_state.metadata_writes = 0;
-        (self.applied_state, writes)
+        (self.applied_state, self.metadata_writes.take())
     }
 
     /// Queues a replicated metadata write for the next flush.
