@@ -1,6 +1,7 @@
 //! The list of applications, which says whether each one works.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvorum_admin_api::applications::{
@@ -28,7 +29,7 @@ pub async fn list(admin: Admin) -> ApplicationsResponse {
     let member = &admin.member;
     member.measure_keys(MEASURE_TIMEOUT).await;
     let ClusterInstances {
-        mut instances,
+        instances,
         unidentified,
         unreachable_members,
     } = instances::collect(&admin).await;
@@ -38,19 +39,24 @@ pub async fn list(admin: Admin) -> ApplicationsResponse {
     let mut declared = admin.declared_applications();
     let now = member.time().now;
 
+    let mut by_user: BTreeMap<String, Vec<_>> = BTreeMap::new();
+    for instance in instances {
+        let user = instance.user.clone();
+        by_user.entry(user).or_default().push(instance);
+    }
+
     let mut applications = accounts::list(&member.auth().store(), &ca_state);
     for application in &mut applications {
         let name = &application.name;
-        let start = instances.partition_point(|instance| instance.user < *name);
-        let end = instances.partition_point(|instance| instance.user <= *name);
-        let own = Vec::from_iter(instances.drain(start..end));
+        let own = by_user.remove(name).unwrap_or_default();
 
         let keys = keys.get(name.as_str()).map_or(&[][..], Vec::as_slice);
         let certificates = certificates(&ca_state, keys, &own, now);
         application.activity = activity(member, name, own, certificates);
         application.declared_in = declared.remove(name);
     }
-    instances.retain(|instance| instance.last_error.is_some());
+    let others = by_user.into_values().flatten();
+    let other_instances = Vec::from_iter(others.filter(|instance| instance.last_error.is_some()));
 
     let quota = member.status().quota;
     let endpoints = Endpoints::of(member, admin.process.host.client_tls);
@@ -59,7 +65,7 @@ pub async fn list(admin: Admin) -> ApplicationsResponse {
         uses_certificates: endpoints.accept_certificates(),
         auth_warning: accounts::auth_warning(&admin),
         password_requirements: endpoints.password_requirements(&member.auth().store()),
-        other_instances: instances,
+        other_instances,
         unidentified,
         quota_bytes: (quota != i64::MAX).then_some(quota.unsigned_abs()),
         unreachable_members,
