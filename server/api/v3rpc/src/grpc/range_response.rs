@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kvorum_core::command_result::RangeResult;
-use kvorum_proto::etcdserverpb::ResponseHeader;
+use kvorum_proto::etcdserverpb::{RangeResponse, ResponseHeader};
 use prost::{
     Message,
     encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len},
@@ -13,67 +13,27 @@ use crate::grpc::framing::new_message_buffer;
 
 /// Encodes a `RangeResponse` from key-value pairs that are already encoded.
 pub(crate) fn range_frame(header: &ResponseHeader, reply: &RangeResult) -> Result<Bytes, Status> {
-    let parts = RangeResponseParts {
-        header: Some(*header),
-        kvs: &reply.kvs,
+    let header_bytes = header.encoded_len();
+    let pairs_bytes: usize = reply.kvs.iter().map(|kv| field_bytes(2, kv.len())).sum();
+    let last_fields = RangeResponse {
         more: reply.more,
         count: reply.count,
+        ..RangeResponse::default()
     };
-    let mut buffer = new_message_buffer(parts.encoded_len())?;
-    parts.encode(&mut buffer);
+    let message_bytes = field_bytes(1, header_bytes) + pairs_bytes + last_fields.encoded_len();
+    let mut buffer = new_message_buffer(message_bytes)?;
+
+    put_length(&mut buffer, 1, header_bytes);
+    header.encode_raw(&mut buffer);
+    for pair in &reply.kvs {
+        put_length(&mut buffer, 2, pair.len());
+        buffer.put_slice(pair);
+    }
+    last_fields.encode_raw(&mut buffer);
     Ok(buffer.freeze())
 }
 
-/// Fields of a `RangeResponse`.
-pub(crate) struct RangeResponseParts<'a> {
-    pub(crate) header: Option<ResponseHeader>,
-    pub(crate) kvs: &'a [Bytes],
-    pub(crate) more: bool,
-    pub(crate) count: i64,
-}
-
-impl RangeResponseParts<'_> {
-    pub(crate) fn encoded_len(&self) -> usize {
-        let header = self.header.as_ref();
-        let mut bytes = header.map_or(0, |header| field_bytes(1, header.encoded_len()));
-        for pair in self.kvs {
-            bytes += field_bytes(2, pair.len());
-        }
-
-        if self.more {
-            bytes += key_len(3) + 1;
-        }
-        if self.count != 0 {
-            bytes += key_len(4) + encoded_len_varint(self.count.cast_unsigned());
-        }
-
-        bytes
-    }
-
-    pub(crate) fn encode(&self, buffer: &mut BytesMut) {
-        if let Some(header) = &self.header {
-            put_length(buffer, 1, header.encoded_len());
-            header.encode_raw(buffer);
-        }
-
-        for pair in self.kvs {
-            put_length(buffer, 2, pair.len());
-            buffer.put_slice(pair);
-        }
-
-        if self.more {
-            encode_key(3, WireType::Varint, buffer);
-            encode_varint(1, buffer);
-        }
-
-        if self.count != 0 {
-            encode_key(4, WireType::Varint, buffer);
-            encode_varint(self.count.cast_unsigned(), buffer);
-        }
-    }
-}
-
-pub(crate) const fn field_bytes(tag: u32, content_bytes: usize) -> usize {
+const fn field_bytes(tag: u32, content_bytes: usize) -> usize {
     key_len(tag) + encoded_len_varint(content_bytes as u64) + content_bytes
 }
 
@@ -84,7 +44,7 @@ pub(crate) fn put_length(buffer: &mut BytesMut, tag: u32, content_bytes: usize) 
 
 #[cfg(test)]
 mod tests {
-    use kvorum_proto::{etcdserverpb::RangeResponse, mvccpb::KeyValue};
+    use kvorum_proto::mvccpb::KeyValue;
 
     use super::*;
     use crate::grpc::framing::{PREFIX_BYTES, encode_message};

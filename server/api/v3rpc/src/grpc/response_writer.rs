@@ -6,16 +6,14 @@ use std::rc::Rc;
 use bytes::{BufMut, Bytes, BytesMut};
 use kvorum_core::Error;
 use kvorum_member::{EncodedRange, MemoryReservation, REPLY_FREE_BYTES, Transfer};
-use kvorum_proto::etcdserverpb::ResponseHeader;
+use kvorum_proto::etcdserverpb::{RangeResponse, ResponseHeader};
 use prost::Message;
-use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 
 use crate::connection::calls::OpenCall;
 use crate::connection::info::ConnectionInfo;
 use crate::error::Status;
 use crate::grpc::chunks::Chunks;
-use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, put_prefix};
-use crate::grpc::range_response::RangeResponseParts;
+use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, new_message_buffer, put_prefix};
 
 /// Encoded response with its prefix, in one or more chunks, and its memory reservation.
 pub(crate) struct EncodedResponse {
@@ -38,6 +36,24 @@ impl EncodedResponse {
     /// Creates a contiguous response and shrinks the reservation to its size.
     pub(crate) fn with_reservation(message: Bytes, reservation: MemoryReservation) -> Self {
         Self::from(message).holding(reservation)
+    }
+
+    /// Creates a response from the parts of its message. Only those of a small one are copied.
+    pub(crate) fn from_parts(parts: Vec<Bytes>) -> Result<Self, Status> {
+        let message_bytes: usize = parts.iter().map(Bytes::len).sum();
+        if message_bytes <= REPLY_FREE_BYTES {
+            let mut message = new_message_buffer(message_bytes)?;
+            parts.into_iter().for_each(|part| message.put(part));
+            return Ok(message.freeze().into());
+        }
+
+        let mut prefix = BytesMut::with_capacity(PREFIX_BYTES);
+        put_prefix(&mut prefix, message_bytes)?;
+        Ok(Self {
+            first: prefix.freeze(),
+            rest: parts,
+            reservation: None,
+        })
     }
 
     /// Creates the response of a service that has reserved nothing for it. Only lists are large, so nothing was changed
@@ -155,51 +171,35 @@ pub(crate) fn encode_large_range(
     header: &ResponseHeader,
     range: EncodedRange,
 ) -> Result<EncodedResponse, Status> {
-    let mut tail = BytesMut::new();
-    let last_fields = RangeResponseParts {
-        header: None,
-        kvs: &[],
-        more: range.more,
-        count: range.count,
+    let parts = range_parts(Some(*header), range.chunks, range.more, range.count);
+    EncodedResponse::from_parts(parts)
+}
+
+/// Returns the parts of an encoded `RangeResponse`. `fields` has its key-value pairs.
+pub(crate) fn range_parts(
+    header: Option<ResponseHeader>,
+    mut fields: Vec<Bytes>,
+    more: bool,
+    count: i64,
+) -> Vec<Bytes> {
+    let encode = |header, more, count| {
+        let without_pairs = RangeResponse {
+            header,
+            kvs: Vec::new(),
+            more,
+            count,
+        };
+        Bytes::from(without_pairs.encode_to_vec())
     };
-    last_fields.encode(&mut tail);
 
-    let header_bytes = header.encoded_len();
-    let pairs_bytes: usize = range.chunks.iter().map(Bytes::len).sum();
-    let message_bytes = key_len(1)
-        + encoded_len_varint(header_bytes as u64)
-        + header_bytes
-        + pairs_bytes
-        + tail.len();
-    let is_small = message_bytes <= REPLY_FREE_BYTES;
-    let mut head = BytesMut::with_capacity(if is_small {
-        message_bytes + PREFIX_BYTES
-    } else {
-        128
-    });
-    put_prefix(&mut head, message_bytes)?;
-    encode_key(1, WireType::LengthDelimited, &mut head);
-    encode_varint(header_bytes as u64, &mut head);
-    header.encode_raw(&mut head);
-
-    let mut pieces = range.chunks;
-    if is_small {
-        pieces.drain(..).for_each(|chunk| head.put_slice(&chunk));
-        head.put_slice(&tail);
-        return Ok(head.freeze().into());
-    }
-
-    pieces.push(tail.freeze());
-    Ok(EncodedResponse {
-        first: head.freeze(),
-        rest: pieces,
-        reservation: None,
-    })
+    fields.insert(0, encode(header, false, 0));
+    fields.push(encode(None, more, count));
+    fields
 }
 
 #[cfg(test)]
 mod tests {
-    use kvorum_proto::{etcdserverpb::RangeResponse, mvccpb::KeyValue};
+    use kvorum_proto::mvccpb::KeyValue;
 
     use super::*;
 

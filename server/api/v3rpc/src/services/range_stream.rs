@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use kvorum_core::auth::required_permissions;
 use kvorum_member::{MemberHandle, RangeChunk};
 use kvorum_proto::etcdserverpb::{
@@ -14,11 +14,10 @@ use kvorum_telemetry::clients::instances::AttemptKind;
 use crate::access::credentials::Credentials;
 use crate::connection::instance::Attempt;
 use crate::error::Status;
-use crate::grpc::framing::new_message_buffer;
 use crate::grpc::message_stream::MessageStream;
-use crate::grpc::range_response::{RangeResponseParts, field_bytes, put_length};
+use crate::grpc::range_response::put_length;
 use crate::grpc::response_stream::ResponseStream;
-use crate::grpc::response_writer::EncodedResponse;
+use crate::grpc::response_writer::{EncodedResponse, range_parts};
 use crate::limits::client::ClientLimiter;
 
 /// Sends a range in chunks. The next chunk is read once the client has taken the previous one, so a slow client costs
@@ -61,10 +60,7 @@ pub(crate) async fn range_stream(
         drop(permit);
         let last = chunk.last.is_some();
         let header = chunk.last.map(|last| handle.header(last.revision));
-        let message = chunk_frame(&chunk, header)?;
-        drop(chunk);
-
-        let response = EncodedResponse::with_reservation(message, reservation);
+        let response = encode_chunk(chunk, header)?.holding(reservation);
         out.send_response(response).await;
         if last {
             return Ok(());
@@ -106,18 +102,18 @@ fn check_streamable(request: &RangeRequest) -> Result<(), Status> {
 }
 
 /// Encodes a chunk as `RangeStreamResponse` from key-value pairs that are already encoded.
-fn chunk_frame(chunk: &RangeChunk, header: Option<ResponseHeader>) -> Result<Bytes, Status> {
-    let parts = RangeResponseParts {
-        header,
-        kvs: &chunk.kvs,
-        more: chunk.last.is_some_and(|last| last.more),
-        count: chunk.last.map_or(0, |last| last.count),
-    };
-    let inner_bytes = parts.encoded_len();
-    let mut buffer = new_message_buffer(field_bytes(1, inner_bytes))?;
-    put_length(&mut buffer, 1, inner_bytes);
-    parts.encode(&mut buffer);
-    Ok(buffer.freeze())
+fn encode_chunk(
+    chunk: RangeChunk,
+    header: Option<ResponseHeader>,
+) -> Result<EncodedResponse, Status> {
+    let more = chunk.last.is_some_and(|last| last.more);
+    let count = chunk.last.map_or(0, |last| last.count);
+    let mut parts = range_parts(header, chunk.fields, more, count);
+
+    let mut field = BytesMut::new();
+    put_length(&mut field, 1, parts.iter().map(Bytes::len).sum());
+    parts.insert(0, field.freeze());
+    EncodedResponse::from_parts(parts)
 }
 
 #[cfg(test)]
@@ -132,7 +128,6 @@ mod tests {
 
     use super::*;
     use crate::error::Code;
-    use crate::grpc::framing::PREFIX_BYTES;
 
     #[test]
     fn chunk_encoding_matches_prost() {
@@ -153,8 +148,12 @@ mod tests {
             count: 300,
         };
         for (header, last) in [(None, None), (Some(header), Some(last))] {
+            let one_pair = RangeResponse {
+                kvs: vec![pair.clone()],
+                ..RangeResponse::default()
+            };
             let chunk = RangeChunk {
-                kvs: vec![Bytes::from(pair.encode_to_vec()); 3],
+                fields: vec![Bytes::from(one_pair.encode_to_vec()); 3],
                 last,
             };
             let response = RangeStreamResponse {
@@ -165,8 +164,8 @@ mod tests {
                     count: last.map_or(0, |last| last.count),
                 }),
             };
-            let framed = chunk_frame(&chunk, header).expect("small");
-            assert_eq!(&framed[PREFIX_BYTES..], response.encode_to_vec());
+            let encoded = encode_chunk(chunk, header).expect("small");
+            assert_eq!(encoded.into_message(), response.encode_to_vec());
         }
     }
 

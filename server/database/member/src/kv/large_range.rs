@@ -5,12 +5,11 @@
 
 use std::time::Instant;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use kvorum_core::Error;
 use kvorum_core::auth::{AuthInfo, required_permissions};
 use kvorum_core::backend::BackendError;
 use kvorum_core::command_result::{CommandResult, DeferredRead, PartialResult, RangeResult};
-use kvorum_core::mvcc::encoding::SHARED_PAIR_BYTES_MAX;
 use kvorum_core::mvcc::range::{
     PAGE_KEYS, RangeRow, decode_pairs, fetch, filter_and_sort, is_unsorted, matches_filters,
     strip_value,
@@ -20,22 +19,18 @@ use kvorum_core::mvcc::{RangeScan, ReadError, ReadTxn, txn, validate, write_cost
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use pb::response_op::Response;
-use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 use tokio::task::coop::consume_budget;
 
 use crate::handle::MemberHandle;
 use crate::kv::health_key::is_connection_test;
+use crate::kv::pair_encoder::{PairEncoder, field_bytes};
 use crate::state::memory::meter::ResponseMeter;
 use crate::state::memory::pool::{MemoryReservation, REPLY_FREE_BYTES};
 use crate::state::turns::FULL_TURN;
 
-/// Size of the buffers into which a large response copies its small key-value pairs.
-const CHUNK_BYTES: usize = 64 * 1024;
 /// Limits of a batch. It is loaded before its memory is reserved, and may exceed the size by one key-value pair.
 const BATCH_ROWS: usize = 500;
 const BATCH_BYTES: usize = 256 * 1024;
-/// Field number of the pairs in a `RangeResponse`.
-const KVS_FIELD: u32 = 2;
 
 /// Result of a range request.
 #[derive(Debug)]
@@ -370,20 +365,6 @@ fn needs_values(request: &pb::RangeRequest) -> bool {
     !request.keys_only || request.sort_target == SortTarget::Value as i32
 }
 
-/// Returns the encoded size of a key-value pair as a message field.
-pub(super) fn field_bytes(kv: &[u8]) -> usize {
-    1 + encoded_len_varint(kv.len() as u64) + kv.len()
-}
-
-/// Returns the part of `field_bytes` that is copied into the response. A pair with a buffer of its own is only referenced.
-fn copied_bytes(kv: &[u8]) -> usize {
-    if kv.len() > SHARED_PAIR_BYTES_MAX {
-        field_bytes(kv) - kv.len()
-    } else {
-        field_bytes(kv)
-    }
-}
-
 fn limit_of(request: &pb::RangeRequest) -> usize {
     let limit = usize::try_from(request.limit).ok().filter(|l| *l > 0);
     limit.unwrap_or(usize::MAX)
@@ -464,8 +445,7 @@ struct RangeEncoder<'r> {
     remaining: usize,
     more: bool,
     sorted: SortBuffer,
-    chunks: Vec<Bytes>,
-    current_chunk: BytesMut,
+    encoder: PairEncoder,
 }
 
 impl<'r> RangeEncoder<'r> {
@@ -476,68 +456,30 @@ impl<'r> RangeEncoder<'r> {
             remaining: limit_of(request),
             more: false,
             sorted: SortBuffer::default(),
-            chunks: Vec::new(),
-            current_chunk: BytesMut::new(),
+            encoder: PairEncoder::default(),
         }
     }
 
-    fn encode(&mut self, mut kv: Bytes, upcoming_bytes: usize) {
-        if self.remaining == 0 {
-            self.more = !self.request.count_only;
-            return;
-        }
+    fn encode_all(&mut self, mut kvs: Vec<Bytes>) {
+        self.more |= kvs.len() > self.remaining && !self.request.count_only;
+        kvs.truncate(self.remaining);
+        self.remaining -= kvs.len();
 
-        self.remaining -= 1;
         if self.request.keys_only && needs_values(self.request) {
-            strip_value(&mut kv);
+            kvs.iter_mut().for_each(strip_value);
         }
-
-        let needed = copied_bytes(&kv);
-        if self.current_chunk.capacity() - self.current_chunk.len() < needed {
-            self.finish_chunk();
-            let capacity = upcoming_bytes.min(CHUNK_BYTES);
-            self.current_chunk = BytesMut::with_capacity(capacity.max(needed));
-        }
-
-        encode_key(
-            KVS_FIELD,
-            WireType::LengthDelimited,
-            &mut self.current_chunk,
-        );
-        encode_varint(kv.len() as u64, &mut self.current_chunk);
-        if kv.len() > SHARED_PAIR_BYTES_MAX {
-            self.finish_chunk();
-            self.chunks.push(kv);
-        } else {
-            self.current_chunk.put_slice(&kv);
-        }
-    }
-
-    fn finish_chunk(&mut self) {
-        if !self.current_chunk.is_empty() {
-            self.chunks.push(self.current_chunk.split().freeze());
-        }
-    }
-
-    fn encode_all(&mut self, kvs: Vec<Bytes>) {
-        let mut upcoming: usize = kvs.iter().map(|kv| copied_bytes(kv)).sum();
-        for kv in kvs {
-            let bytes = copied_bytes(&kv);
-            self.encode(kv, upcoming);
-            upcoming -= bytes;
-        }
+        self.encoder.extend(kvs);
     }
 
     fn finish(mut self, scan: &RangeScan<'_>) -> EncodedRange {
         let rows = filter_and_sort(self.request, std::mem::take(&mut self.sorted.rows));
         self.encode_all(rows);
-        self.finish_chunk();
 
         EncodedRange {
             revision: scan.header_revision(),
             more: self.more,
             count: scan.count(),
-            chunks: self.chunks,
+            chunks: self.encoder.finish(),
         }
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod hash;
 mod health_key;
 pub(crate) mod large_range;
 mod lease_report;
+mod pair_encoder;
 pub(crate) mod peer_resources;
 pub(crate) mod proposals;
 pub(crate) mod range_stream;

@@ -14,7 +14,7 @@ use prost::Message;
 
 use crate::auth::permissions::ReadPermit;
 use crate::handle::MemberHandle;
-use crate::kv::large_range::field_bytes;
+use crate::kv::pair_encoder::{PairEncoder, field_bytes};
 use crate::state::memory::pool::MemoryReservation;
 
 /// Key-value pairs in the first chunk. Small, so that it arrives quickly. (etcd 3.7: initialStreamChunkLimit)
@@ -29,8 +29,8 @@ const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Part of a range result.
 #[derive(Clone, Debug)]
 pub struct RangeChunk {
-    /// Encoded `mvccpb.KeyValue`s, in key order across all chunks.
-    pub kvs: Vec<Bytes>,
+    /// Key-value pairs as fields of a `RangeResponse`, split at any byte. They are in key order across all chunks.
+    pub fields: Vec<Bytes>,
     /// Summary of the range, in the last chunk only.
     pub last: Option<RangeSummary>,
 }
@@ -60,6 +60,8 @@ pub struct RangeStream {
     chunk_bytes: usize,
     /// Number of pairs that the limit still permits.
     remaining: i64,
+    /// Number of pairs that the next read looks up.
+    next_pairs: i64,
     sent: i64,
 }
 
@@ -97,6 +99,7 @@ impl MemberHandle {
             revision: current,
             chunk_bytes,
             remaining: if unlimited { i64::MAX } else { request.limit },
+            next_pairs: FIRST_PAIRS,
             sent: 0,
             request: pb::RangeRequest {
                 revision: pinned,
@@ -147,20 +150,20 @@ impl RangeStream {
     ) -> Result<RangeChunk, Error> {
         if self.request.count_only {
             let count = self.count().await?;
-            return Ok(self.last_chunk(Vec::new(), false, count));
+            return Ok(self.last_chunk(PairEncoder::default(), false, count));
         }
 
-        let mut kvs = Vec::new();
+        let mut kvs = PairEncoder::default();
         let mut bytes = 0;
         for reads in 1_u32.. {
             let first = self.sent == 0;
-            self.request.limit = if first { FIRST_PAIRS } else { PAIRS }.min(self.remaining);
+            self.request.limit = self.next_pairs.min(self.remaining);
             let result = self.read(READ_BYTES.min(self.chunk_bytes - bytes)).await?;
 
             let read_bytes: usize = result.kvs.iter().map(|kv| field_bytes(kv)).sum();
             let missing_bytes = (bytes + read_bytes).saturating_sub(reservation.bytes());
             if !reservation.try_grow(missing_bytes) {
-                if !kvs.is_empty() {
+                if bytes > 0 {
                     break;
                 }
                 // A waiting stream must hold nothing. The revision is fixed, so the next read has the same size.
@@ -173,6 +176,9 @@ impl RangeStream {
             self.sent += pairs;
             self.remaining -= pairs;
             bytes += read_bytes;
+            // Looking up more pairs than a read has room for would walk the index several times.
+            let fitting = READ_BYTES * result.kvs.len() / read_bytes.max(1);
+            self.next_pairs = i64::try_from(fitting + 1).map_or(PAIRS, |pairs| pairs.min(PAIRS));
             if let Some(pair) = result.kvs.last() {
                 self.request.key = self.key_after(pair)?;
             }
@@ -191,17 +197,20 @@ impl RangeStream {
             }
         }
 
-        Ok(RangeChunk { kvs, last: None })
+        Ok(RangeChunk {
+            fields: kvs.finish(),
+            last: None,
+        })
     }
 
-    const fn last_chunk(&self, kvs: Vec<Bytes>, more: bool, count: i64) -> RangeChunk {
+    fn last_chunk(&self, kvs: PairEncoder, more: bool, count: i64) -> RangeChunk {
         let last = RangeSummary {
             revision: self.revision,
             more,
             count,
         };
         RangeChunk {
-            kvs,
+            fields: kvs.finish(),
             last: Some(last),
         }
     }
