@@ -6,18 +6,26 @@ use lz4_flex::block;
 
 const LEN_BYTES: usize = size_of::<u32>();
 
-/// Appends the compressed form of `input` to `out`. It can be longer than `input`.
-///
-/// # Panics
-/// If `input` has 4 GiB or more.
-pub(crate) fn compress(input: &[u8], out: &mut Vec<u8>) {
-    let len = u32::try_from(input.len()).expect("callers limit the size");
-    out.extend_from_slice(&len.to_le_bytes());
+/// Keeps its buffer from one input to the next, because zeroing it takes longer than a pass over incompressible bytes.
+#[derive(Debug, Default)]
+pub(crate) struct Compressor(Vec<u8>);
 
-    let start = out.len();
-    out.resize(start + block::get_maximum_output_size(input.len()), 0);
-    let written = block::compress_into(input, &mut out[start..]);
-    out.truncate(start + written.expect("the buffer has the maximum size"));
+impl Compressor {
+    /// Returns the compressed form of `input`. It can be longer than `input`.
+    ///
+    /// # Panics
+    /// If `input` has 4 GiB or more.
+    pub(crate) fn compress(&mut self, input: &[u8]) -> &[u8] {
+        let bytes_max = LEN_BYTES + block::get_maximum_output_size(input.len());
+        if self.0.len() < bytes_max {
+            self.0 = vec![0; bytes_max];
+        }
+
+        let len = u32::try_from(input.len()).expect("callers limit the size");
+        self.0[..LEN_BYTES].copy_from_slice(&len.to_le_bytes());
+        let written = block::compress_into(input, &mut self.0[LEN_BYTES..]);
+        &self.0[..LEN_BYTES + written.expect("the buffer has the maximum size")]
+    }
 }
 
 /// Returns the original length of compressed bytes; `None` if it is missing or above `bytes_max`.
@@ -43,8 +51,7 @@ mod tests {
     fn corrupt_input_never_panics_or_exceeds_the_limit() {
         let mut rng = seeded_rng();
         let original: Vec<u8> = (0..3000).map(|_| rng.u8(..3)).collect();
-        let mut compressed = Vec::new();
-        compress(&original, &mut compressed);
+        let compressed = Compressor::default().compress(&original).to_vec();
         assert_eq!(decompress(&compressed, 3000), Some(original));
         assert_eq!(decompress(&compressed, 2999), None);
 

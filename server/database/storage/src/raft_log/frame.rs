@@ -25,7 +25,7 @@ use kvorum_core::raft_log::{Entry, EntryKind, HardState, LogBatch};
 use super::segment::{SegmentId, round_up_to_block};
 use crate::aligned_buffer::{AlignedBuffer, BLOCK};
 use crate::byte_array::{array4, array8};
-use crate::compression;
+use crate::compression::{self, Compressor};
 
 const MAGIC: &[u8; 4] = b"KVFR";
 pub(crate) const HEADER_LEN: usize = 48;
@@ -221,11 +221,13 @@ impl<'a> FrameWriter<'a> {
             return;
         }
 
-        let mut compressed = vec![COMPRESSED];
-        compression::compress(body, &mut compressed);
-        if round_up_to_block(HEADER_LEN + compressed.len()) < round_up_to_block(self.buffer.len()) {
+        let mut compressor = Compressor::default();
+        let compressed = compressor.compress(body);
+        let frame_len = HEADER_LEN + size_of_val(&COMPRESSED) + compressed.len();
+        if round_up_to_block(frame_len) < round_up_to_block(self.buffer.len()) {
             self.buffer.resize(HEADER_LEN);
-            self.buffer.push(&compressed);
+            self.buffer.push(&[COMPRESSED]);
+            self.buffer.push(compressed);
         }
     }
 

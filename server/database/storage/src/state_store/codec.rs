@@ -20,7 +20,7 @@ use kvorum_core::types::{FeatureLevel, Revision};
 use redb::{Key, TypeName, Value};
 
 use crate::byte_array::{array4, array8};
-use crate::compression;
+use crate::compression::{self, Compressor};
 
 pub(super) const KEY_LEN: usize = 12;
 /// Length of the checksum, the flags and the length of the stamp.
@@ -213,7 +213,12 @@ pub(super) fn is_split(row: &[u8]) -> bool {
 }
 
 /// Replaces the content of `out` with the whole row of a record.
-pub(super) fn encode_record(out: &mut Vec<u8>, record: &Record, format: RecordFormat) {
+pub(super) fn encode_record(
+    out: &mut Vec<u8>,
+    record: &Record,
+    format: RecordFormat,
+    compressor: &mut Compressor,
+) {
     let is_packed = format == RecordFormat::Packed;
     out.clear();
     out.extend_from_slice(&[0; CRC_LEN]);
@@ -221,7 +226,7 @@ pub(super) fn encode_record(out: &mut Vec<u8>, record: &Record, format: RecordFo
     out.push(u8::try_from(record.stamp.len()).expect("the length of a stamp is limited"));
     out.extend_from_slice(&record.stamp);
 
-    if is_packed && append_compressed(out, &record.kv) {
+    if is_packed && append_compressed(out, &record.kv, compressor) {
         out[CRC_LEN] |= COMPRESSED;
     } else {
         out.extend_from_slice(&record.kv);
@@ -234,16 +239,15 @@ pub(super) fn encode_record(out: &mut Vec<u8>, record: &Record, format: RecordFo
 }
 
 /// Appends the compressed form of `kv` if that is worthwhile. Returns `true` if it has.
-fn append_compressed(out: &mut Vec<u8>, kv: &[u8]) -> bool {
+fn append_compressed(out: &mut Vec<u8>, kv: &[u8], compressor: &mut Compressor) -> bool {
     if !(COMPRESSED_BYTES_MIN..=COMPRESSED_BYTES_MAX).contains(&kv.len()) {
         return false;
     }
 
-    let start = out.len();
-    compression::compress(kv, out);
-    let is_worthwhile = out.len() - start <= kv.len() - kv.len() / SAVED_DIVISOR;
-    if !is_worthwhile {
-        out.truncate(start);
+    let compressed = compressor.compress(kv);
+    let is_worthwhile = compressed.len() <= kv.len() - kv.len() / SAVED_DIVISOR;
+    if is_worthwhile {
+        out.extend_from_slice(compressed);
     }
     is_worthwhile
 }

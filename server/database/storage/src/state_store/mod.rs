@@ -46,6 +46,7 @@ use redb::{
     TableDefinition, WriteTransaction,
 };
 
+use crate::compression::Compressor;
 use crate::disk::{Disk, DiskFile as _};
 use crate::error::StorageError;
 use backend::convert_storage_error;
@@ -462,8 +463,9 @@ impl StateStore {
         let mut tails = TailWriter::new(txn);
 
         let mut row = Vec::new();
+        let mut compressor = Compressor::default();
         for record in records {
-            codec::encode_record(&mut row, &record, format);
+            codec::encode_record(&mut row, &record, format, &mut compressor);
             let head = tails
                 .split(record.revision, &row)
                 .map_err(|e| self.redb_error("write", e))?;
