@@ -84,6 +84,8 @@ pub(super) fn finish(
     // Sessions are stored by the clients, encrypted with keys that exist as long as this configuration. After a
     // replacement, old sessions cannot be resumed.
     config.ticketer = Ticketer::new()?;
+    // Each ticket has a copy of the client's certificates, and each handshake renews it.
+    config.send_tls13_tickets = 1;
     config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
     Ok(config)
 }
