@@ -1,5 +1,6 @@
 //! The commands on a terminal of 80 columns, which `script` provides.
 
+use std::fs;
 use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -190,4 +191,29 @@ fn commands_adapt_to_a_terminal() {
         (false, text) => Err(text),
     });
     assert_eq!(count_members(), 1);
+}
+
+#[test]
+fn confirmed_import_keeps_a_change_that_its_preview_did_not_show() {
+    let Some(script) = program_or_skip("script") else {
+        return;
+    };
+
+    let dir = TestDir::new("terminal-import");
+    let cluster = Cluster::with_ca(&dir, 1, &[]);
+    let member = &cluster.members[0];
+    let files = dir.join("files");
+    fs::create_dir(&files).expect("the directory is writable");
+    for (name, stored) in [("a", "old"), ("b", "new")] {
+        fs::write(files.join(name), "new").expect("the directory is writable");
+        member.run_ok(&["put", &format!("/shop/{name}"), stored]);
+    }
+
+    let mut import = member.cli(&["keys", "import", "--prefix", "/shop/", "--overwrite"]);
+    let session = Session::start(&script, import.arg(&files), &[]).respond(("[y/N]", 1), "");
+    member.run_ok(&["put", "/shop/b", "later"]);
+    let (_, text) = session.respond(("[y/N]", 1), "y\n").finish();
+
+    let stored = member.run_ok(&["get", "--prefix", "/shop/", "--print-value-only"]);
+    assert_eq!(stored, "new\nlater\n", "{text}");
 }

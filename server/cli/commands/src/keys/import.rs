@@ -118,13 +118,15 @@ impl ImportArgs {
             "nothing was imported: the file would change {}\nList them with --dry-run, or add --overwrite.",
             format::plural(overwritten, "existing key", "existing keys")
         );
-        if total > 0 && (self.prune || (overwritten > 0 && io::stdin().is_terminal())) {
+        let needs_consent = self.prune || (overwritten > 0 && io::stdin().is_terminal());
+        if total > 0 && needs_consent {
             let question = format!("Write {}?", format::plural(total, "key", "keys"));
             self.plan.confirm(&question, "imported")?;
         }
 
         let query = ImportQuery {
-            unattended: if self.prune {
+            // A person has agreed only to what the preview showed.
+            unattended: if needs_consent {
                 self.plan.yes
             } else {
                 self.overwrite
