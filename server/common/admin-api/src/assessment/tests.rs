@@ -276,6 +276,17 @@ fn import_temporary_files_and_history_are_no_leak() {
 }
 
 #[test]
+fn first_fill_of_a_new_site_gives_no_warning_after_its_end() {
+    for seconds in (5..1200).step_by(5) {
+        let finding = space_after(seconds, |at_s| [at_s.min(240), 0, 50_000]);
+        assert!(!finding.verdict.is_bad(), "{seconds} s: {finding:?}");
+    }
+
+    let leak = space_after(360, |at_s| [at_s, 0, 50_000]);
+    assert_eq!(leak.verdict, Verdict::Warning);
+}
+
+#[test]
 fn space_is_unknown_without_a_forecast_of_every_member() {
     let quiet = || member(1, Some(disk_after(3600, |_| [10, 0, 5000])));
     assert_eq!(space::verdict(&[quiet()], &[]).verdict, Verdict::Good);

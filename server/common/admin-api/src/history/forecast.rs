@@ -191,9 +191,11 @@ impl Record<'_> {
         growth: &dyn Fn(u64) -> f64,
         previous: Option<Trend>,
     ) -> Option<Trend> {
-        let imminent_periods = match previous {
-            Some(trend) if trend.is_imminent => IMMINENT_CLEAR_PERIODS,
-            _ => IMMINENT_PERIODS,
+        let was_imminent = previous.is_some_and(|trend| trend.is_imminent);
+        let imminent_periods = if was_imminent {
+            IMMINENT_CLEAR_PERIODS
+        } else {
+            IMMINENT_PERIODS
         };
         let trend = |period_s: u64| {
             let per_s = growth(period_s);
@@ -202,7 +204,8 @@ impl Record<'_> {
                 full_in_s,
                 period_s,
                 is_imminent: full_in_s <= imminent_periods * period_s
-                    && self.is_new_high(period_s, usage),
+                    && self.is_new_high(period_s, usage)
+                    && (was_imminent || self.still_grows(period_s, per_s, usage)),
             })
         };
 
@@ -244,6 +247,14 @@ impl Record<'_> {
             }
             _ => 0.0,
         }
+    }
+
+    /// Returns `true` if the usage has also risen within the last third of a period, at nearly half of this rate. The lowest
+    /// values do not show that an import has ended there.
+    fn still_grows(self, period_s: u64, per_s: f64, usage: Usage) -> bool {
+        let now = self.samples.last().and_then(usage);
+        let both = now.zip(self.lowest(period_s, 0, usage));
+        both.is_some_and(|(now, lowest)| now - lowest >= per_s * period_s as f64 / 8.0)
     }
 
     /// Returns `true` if a period has ended above all usage before it. Otherwise it may be part of a cycle, such as the time
