@@ -102,9 +102,12 @@ impl<'a> Changes<'a> {
     fn start_from(&mut self, file: &SectionFile, auth: &AuthStore) {
         for section in &file.sections {
             let id = section_id(section);
-            let section = applications::as_it_is(section, auth).unwrap_or_else(|| section.clone());
-            if self.ca.section_record(&id).is_none() && self.ca.ending_of(&section).is_none() {
-                self.set(&id, Some(section), None, None);
+            let kept = applications::as_it_is(section, auth).unwrap_or_else(|| section.clone());
+
+            // A later state can have ended the restored version, and have given its rights again in that of the file.
+            let has_ended = |version| self.ca.ending_of(version).is_some();
+            if self.ca.section_record(&id).is_none() && !(has_ended(&kept) && has_ended(section)) {
+                self.set(&id, Some(kept), None, None);
             }
         }
     }

@@ -8,7 +8,7 @@ use kvorum_proto::kvorumpb::{
     DeclaredAccess, DeclaredFile, DeclaredRole, Section, SectionKind, UserSection, UsersDeclare,
 };
 
-use crate::ca::merge_timelines;
+use crate::ca::{merge_timelines, section_id};
 use site::Site;
 
 fn shop(prefixes: &[&str]) -> Section {
@@ -205,6 +205,26 @@ fn way_back_with_old_files_keeps_what_both_states_have() {
         }
         earlier.assert_in_effect(Some(&first));
     }
+}
+
+#[test]
+fn restore_from_before_level_5_keeps_an_application_whose_rights_were_given_again() {
+    let (first, second, both) = (shop(&["/a/"]), shop(&["/b/"]), shop(&["/a/", "/b/"]));
+    let mut later = Site::new([Some(&first); 3]);
+    let accounts = later.auth.clone();
+    later.edit(0, Some(&second));
+    later.edit(0, Some(&both));
+
+    let mut restored = Site::at_level_4(1);
+    let mut ca = merge_timelines(&[later.ca.clone(), restored.ca.clone()], 0).ca;
+    ca.limit_sections(&restored.ca);
+    restored.ca = ca.for_restored_cluster();
+    restored.ca.require_records();
+    restored.auth = accounts;
+    restored.arrive(0, Some(&both));
+
+    let in_effect = restored.ca.section(&section_id(&first));
+    assert_eq!(in_effect, Some(&first));
 }
 
 #[test]
