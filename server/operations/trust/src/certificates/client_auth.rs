@@ -200,13 +200,13 @@ impl ClientCertAuthenticator {
         })
     }
 
-    /// Notes a client that is accepted only for the signature on its certificate.
+    /// Notes a client that owes its access, or the end of it, only to the signature on its certificate.
     fn note_if_unlisted(&self, holder: &Holder, address: IpAddr) {
         let ca_state = self.ca_state();
         let record = ca_state.client_keys.get(&holder.key.sha256);
-        let now_unix_s = self.clock.time().now.unix_s();
+        let end_unix_s = holder.identity.not_after.unix_s();
 
-        if !holder.key.is_declared && record.is_none_or(|key| access_end(key) < now_unix_s) {
+        if !holder.key.is_declared && record.is_none_or(|key| access_end(key) < end_unix_s) {
             self.note_unrecorded(holder, address, false);
         }
     }

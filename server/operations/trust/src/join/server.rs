@@ -163,6 +163,11 @@ async fn join(
         check_name(&handle.members(), token, &request.name, id)?;
     }
 
+    // The token can be older than the feature level that ties an administrator to its user.
+    if token.role() == TokenRole::Admin {
+        handle.ca().check_new_administrator(&token.name)?;
+    }
+
     // Before the redemption, which is the last check of the token.
     let mut origin = ClientKey::default();
     if matches!(token.role(), TokenRole::Client | TokenRole::Admin) {
