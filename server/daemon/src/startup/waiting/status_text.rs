@@ -126,8 +126,8 @@ fn advice(reason: &WaitReason, responses: &Responses, own_list: &str) -> Vec<Str
              disk or share. To start without checking for backups, run `kvorum init --start-empty` on one host."
         }
         WaitReason::UnsearchedTarget(_) => {
-            "Give all hosts the same backup-target and backup-member. To start without checking for backups, run \
-             `kvorum init --start-empty` on one host."
+            "Give all hosts the same release, backup-target and backup-member. To start without checking for backups, \
+             run `kvorum init --start-empty` on one host."
         }
         WaitReason::OldFiles(_) => "Run `kvorum status` there.",
         WaitReason::NoConsent(_) => "If this lasts, run `kvorum status` there.",
