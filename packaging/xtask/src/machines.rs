@@ -65,7 +65,12 @@ impl Scenario {
     ) -> Result<()> {
         let steps: &[&str] = match self {
             Self::Site => &[HOSTS, DECLARED_CLUSTER, include_str!("machines/site.sh")],
-            Self::Upgrade => &[HOSTS, DECLARED_CLUSTER, include_str!("machines/upgrade.sh")],
+            Self::Upgrade => &[
+                HOSTS,
+                DECLARED_CLUSTER,
+                include_str!("machines/credentials.sh"),
+                include_str!("machines/upgrade.sh"),
+            ],
             Self::ConfigFile => &[HOSTS, include_str!("machines/config_file.sh")],
             Self::Interactive => &[HOSTS, include_str!("machines/interactive.sh")],
             Self::CloudInit => &[HOSTS, include_str!("machines/cloud_init.sh")],

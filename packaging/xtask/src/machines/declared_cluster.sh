@@ -25,8 +25,8 @@ restore=$(block $manual/backup-and-recovery.md 'All hosts are lost' console 3)
 package_name=${install_package##* }
 healthy='kvorum status | tee /dev/stderr | grep "Healthy.*3 of 3 voters"'
 
-# Runs commands in the administrator's directory on a host. No one is there to answer a question.
-admin() { on "$1" "cd /root; $2" </dev/null; }
+# Runs commands in the administrator's directory on a host.
+admin() { on "$1" "cd /root; $2"; }
 
 # Calls a function for all hosts concurrently, as a configuration management tool would.
 on_all() {

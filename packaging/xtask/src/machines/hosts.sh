@@ -13,9 +13,9 @@ init_of() {
     tr -d ' ' <"/proc/$container/task/$container/children"
 }
 
-# Runs a shell command as root on a host.
+# Runs a shell command as root on a host. No one is there to answer a question.
 on() {
-    nsenter --mount --uts --ipc --net --pid --cgroup --target "$(init_of "$1")" env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin sh -ec "$2"
+    nsenter --mount --uts --ipc --net --pid --cgroup --target "$(init_of "$1")" env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin sh -ec "$2" </dev/null
 }
 
 # Repeats a shell command on a host until it succeeds, for up to three minutes.

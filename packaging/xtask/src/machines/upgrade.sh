@@ -1,7 +1,7 @@
 # The upgrade of a site from the previous release ($PREVIOUS_PACKAGE), under load and with the commands of the manual: one host,
 # failovers and swaps while the versions are mixed, the other hosts, a rollback, another upgrade, its finalization, a power
-# failure, and a swap. Each step must keep the writes, leases, backups and notifications. Finally restores a point from before
-# the upgrade, and one from after it. The applications use etcd's own client ($ETCDCTL).
+# failure, and a swap for a spare with an old file. Each step must keep the writes, leases, credentials, exported files, backups and
+# notifications. Finally restores a point from before the upgrade, and one from after it. The applications use etcd's own client ($ETCDCTL).
 
 finalize=$(block $manual/upgrade.md 'Finalize the upgrade' console)
 downgrade=$(block $manual/upgrade.md Downgrade console)
@@ -17,9 +17,9 @@ acknowledged=$dir/acknowledged
 points=$dir/points
 # What the webhook has received, one line each.
 notifications=$dir/notifications
-# `check_access` keeps connecting with the revoked certificate of `stolen`, so a warning about that user is correct.
+# `check_access` keeps connecting with credentials that have ended, so a warning about their users is correct.
 healthy='kvorum status | tee /dev/stderr >/root/status
-    grep "3 of 3 voters online" /root/status && ! grep -E "\((warning|critical)" /root/status | grep -v stolen'
+    grep "3 of 3 voters online" /root/status && ! grep -E "\((warning|critical)" /root/status | grep -vwE "stolen|lost|gone|brief|dave|bob"'
 
 cat >"$files/application" <<'END'
 #!/bin/sh -e
@@ -45,6 +45,14 @@ END
 cat >"$files/client.env" <<'END'
 export ETCDCTL_ENDPOINTS=https://kv1.site:2379,https://kv2.site:2379,https://kv3.site:2379
 export ETCDCTL_CACERT=/root/shop/ca.crt ETCDCTL_CERT=/root/shop/shop.crt ETCDCTL_KEY=/root/shop/shop.key
+END
+cat >"$files/shop.env" <<END
+EXPORT_PREFIX=/shop/files/
+EXPORT_DIR=/srv/shop
+KVORUM_ENDPOINTS=https://kv1.site:2379,https://kv2.site:2379,https://kv3.site:2379
+KVORUM_CACERT=$clients/shop/ca.crt
+KVORUM_CERT=$clients/shop/shop.crt
+KVORUM_KEY=$clients/shop/shop.key
 END
 cat >"$files/check_backups.py" <<'END'
 import json, sys
@@ -90,13 +98,18 @@ provision() {
 start_application() {
     retry_on "$1" "test -e $clients/shop/shop.crt"
     on "$1" 'systemd-run --quiet --unit=shop sh -e /root/application'
+    admin "$1" 'install -D -t /etc/kvorum/export shop.env; systemctl enable --quiet --now kvorum-export@shop'
     retry_on "$1" 'test -s /root/acknowledged'
 }
 
-swap() {
+replace() {
     cut_power "$1"
     cat "$dir/$1/root/acknowledged" >>"$acknowledged"
     provision "$1" "$2"
+}
+
+swap() {
+    replace "$1" "$2"
     retry_on "$1" "$healthy"
     start_application "$1"
 }
@@ -177,11 +190,10 @@ check_watches() {
     echo 'machines: each watch delivered each write once'
 }
 
-# The member of host $1 serves the application's key, and rejects the revoked one.
-check_access() {
-    get="etcdctl --endpoints https://$1.site:2379 --cacert $clients/shop/ca.crt --dial-timeout 2s get /shop/orders/none"
-    retry_on "$1" "$get --cert $clients/shop/shop.crt --key $clients/shop/shop.key"
-    on "$1" "if $get --command-timeout 2s --cert /root/stolen/stolen.crt --key /root/stolen/stolen.key 2>/dev/null; then exit 1; fi"
+# Each host's exporter writes a change, which is the text $1.
+check_exporters() {
+    on kv1 "kvorum put /shop/files/step '$1'" >/dev/null
+    for name in $hosts; do retry_on $name "grep -qxF '$1' /srv/shop/step"; done
 }
 
 # Waits until the charts, which have a point every ten seconds, show the current writes.
@@ -222,6 +234,7 @@ check_site() {
         check_charts $name
     done
     on_all check_access
+    check_exporters "$revision"
     check_backups "${old_revision:=$revision}" "$revision"
     echo "machines: $4; all $(wc -l <"$points/$revision.acknowledged") acknowledged writes exist"
 }
@@ -253,13 +266,18 @@ serve_webhook
 dpkg-deb --extract "$PREVIOUS_PACKAGE" "$dir/previous"
 (cd "$files" && PATH=$dir/previous/usr/bin:$PATH && eval "$create_backup_keys")
 {
+    echo 'client-cert-auth = false'
     block $manual/declared-cluster.md 'Set up a site' toml | sed -n -e 's|/mnt/backups/kvorum|s3://backups/site|' -e '/^backup/p'
     block README.md 'A site from one file' toml | grep -v '^backup'
+    (cd "$files" && PATH=$dir/previous/usr/bin:$PATH && declare_users)
 } >"$files/kvorum.toml"
 
 provision_previous() { provision "$1" "$PREVIOUS_PACKAGE"; }
 provision_new() { provision "$1" "$package"; }
 on_all provision_previous
+retry_on kv2 "kvorum status | grep '3 of 3 voters online'"
+retry_on kv1 'kvorum ca export'
+issue_credentials
 retry_on kv2 "$healthy"
 admin kv1 "kvorum notify add ops --webhook http://$network.1:8080/kvorum"
 
@@ -271,11 +289,6 @@ on_all resume_member
 retry_on kv2 "$healthy"
 check_outage
 on_all start_application
-
-admin kv1 'mkdir stolen; kvorum app add stolen --prefix /shop/ --out-dir stolen
-    etcdctl --endpoints https://kv1.site:2379 --cacert stolen/ca.crt --cert stolen/stolen.crt --key stolen/stolen.key get /shop/orders/none
-    kvorum cert revoke --user stolen' >/dev/null
-for root in "$files" "$dir/kv2/root" "$dir/kv3/root"; do cp -r "$dir/kv1/root/stolen" "$root"; done
 
 long_lease=$(admin kv1 '. ./client.env; etcdctl lease grant 86400' | cut -d ' ' -f 2)
 admin kv1 ". ./client.env; etcdctl put /shop/license yes --lease $long_lease" >/dev/null
@@ -331,8 +344,15 @@ check_site "$new" "$new" "$new" 'cut the power of all hosts'
 wait_for_notification outage
 
 make_leader kv3
-swap kv3 "$package"
-check_site "$new" "$new" "$new" "swapped the leader's host"
+cp "$dir/old.toml" "$files/kvorum.toml"
+replace kv3 "$package"
+retry_on kv3 "kvorum status | grep '3 of 3 voters online'"
+make_leader kv3
+on_all check_access
+for root in "$files" "$dir/kv3/root"; do cp "$dir/kv1/root/kvorum.toml" "$root"; done
+install_config kv3
+start_application kv3
+check_site "$new" "$new" "$new" "swapped the leader's host for a spare with an old file"
 wait_for_notification member-replaced
 check_watches
 # The leases of the applications that were cut off expire.
@@ -345,6 +365,12 @@ for file in "$points"/*.stored; do
     admin kv1 "kvorum restore --recovery-key recovery.key --dry-run --json --revision $(basename "$file" .stored)" |
         grep -q '"warnings": *\[\]'
 done
+
+# The first value of this key is now only in the backups of the previous release.
+admin kv1 "kvorum compaction $revision --physical" >/dev/null
+first_step=$(on kv1 'kvorum keys history /shop/files/step --json' | grep -oE '"revision": *[0-9]+' | tr -cd '0-9\n' | sort -n | head -1)
+test "$(on kv1 "kvorum keys history /shop/files/step --revision $first_step")" = "$old_revision"
+echo "machines: read a key's history from the backups of $old"
 
 check_restore "$old_revision" "a point of $old"
 check_restore "$revision" "a point of $new"
