@@ -221,7 +221,7 @@ await step("restores an application's prefix after a compaction", "undeleted", a
 
   await follow("Events");
   await follow("Roll back", page.getByRole("row", { name: /keys deleted 120 keys .* billing/ }));
-  await page.getByRole("heading", { name: /of the backups$/ }).waitFor();
+  await page.getByRole("heading", { name: /^Roll back .* to revision [\d,]+$/ }).waitFor();
   await button("Roll back 120 keys").click();
   await button("Close").click();
   expect((await asApplication("etcdctl get /billing/customers/7")).includes("name-7"), "the key is missing");

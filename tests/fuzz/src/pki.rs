@@ -3,8 +3,8 @@
 use std::sync::LazyLock;
 
 use kvorum_pki::{
-    CertificateChain, CertificatePurpose, IdentityKind, JoinToken, KeyPairChain, Serial,
-    TrustDomain, TrustStore, certificates_from_pem, csr, parse_identity, seal,
+    CertificateChain, CertificatePurpose, ClientClaim, IdentityKind, JoinToken, KeyPairChain,
+    Serial, TrustDomain, TrustStore, certificates_from_pem, csr, parse_identity, seal,
 };
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, CertificateSigningRequestDer};
@@ -97,6 +97,7 @@ fn chain(input: &mut Input<'_>) {
 
     let domain = TrustDomain(DOMAIN);
     drop(parse_identity(&chain, &domain));
+    drop(ClientClaim::read(&chain, domain));
     for purpose in [
         CertificatePurpose::Client,
         CertificatePurpose::Peer,
