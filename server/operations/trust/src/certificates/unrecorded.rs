@@ -167,7 +167,9 @@ fn is_open(key: &ClientKey, ca_state: &CaState, now_unix_s: i64) -> bool {
         // A record can lack the renewal that has extended the access.
         None => {
             let record = ca_state.client_keys.get(&key.sha256);
-            record.is_none_or(|record| access_end(record) < key.not_after_unix_s)
+            record.is_none_or(|record| {
+                record.replaced_unix_s == 0 && access_end(record) < key.not_after_unix_s
+            })
         }
         Some(KeyRejection::Unrecorded) => now_unix_s - key.created_unix_s < REJECTED_RETENTION_S,
         Some(_) => false,
