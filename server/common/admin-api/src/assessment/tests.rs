@@ -278,7 +278,7 @@ fn import_temporary_files_and_history_are_no_leak() {
 #[test]
 fn first_fill_of_a_new_site_gives_no_warning_after_its_end() {
     for seconds in (5..1200).step_by(5) {
-        let finding = space_after(seconds, |at_s| [at_s.min(240), 0, 50_000]);
+        let finding = space_after(seconds, |at_s| [at_s.min(260), 0, 50_000]);
         assert!(!finding.verdict.is_bad(), "{seconds} s: {finding:?}");
     }
 

@@ -59,7 +59,8 @@ pub struct Trend {
     pub full_in_s: u64,
     /// Length of the period whose growth gives that time, in seconds.
     pub period_s: u64,
-    /// True if it is a warning: the growth has lasted long, compared with the time that is left, and has led to a new high.
+    /// True if it is a warning: the growth has lasted long, compared with the time that is left, has not ended, and has led
+    /// to a new high.
     pub is_imminent: bool,
 }
 
