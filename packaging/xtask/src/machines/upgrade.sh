@@ -288,6 +288,8 @@ sleep 10
 on_all resume_member
 retry_on kv2 "$healthy"
 check_outage
+# An exporter of 0.6.0 is not ready while its prefix is empty.
+on kv1 'kvorum put /shop/files/first yes' >/dev/null
 on_all start_application
 
 long_lease=$(admin kv1 '. ./client.env; etcdctl lease grant 86400' | cut -d ' ' -f 2)
