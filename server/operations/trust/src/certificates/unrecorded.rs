@@ -256,3 +256,33 @@ impl CaHandle<'_> {
         Ok(self.propose_ca_op(at(issued, op)).await.map(drop)?)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn renewal_that_the_record_lacks_is_listed_before_the_record_ends() {
+        const NOW_UNIX_S: i64 = 1000;
+
+        let seen = ClientKey {
+            sha256: Bytes::from_static(&[7; 32]),
+            not_after_unix_s: 3000,
+            ..ClientKey::default()
+        };
+        let is_listed = |certified_until_unix_s, replaced_unix_s| {
+            let record = ClientKey {
+                certified_until_unix_s,
+                replaced_unix_s,
+                ..seen.clone()
+            };
+            let mut ca_state = CaState::default();
+            ca_state.client_keys.insert(seen.sha256.clone(), record);
+            is_open(&seen, &ca_state, NOW_UNIX_S)
+        };
+
+        assert!(is_listed(2000, 0));
+        assert!(!is_listed(3000, 0), "the record has the renewal");
+        assert!(!is_listed(2000, 900), "the client has a new key");
+    }
+}
