@@ -202,7 +202,7 @@ fn confirmed_import_keeps_a_change_that_its_preview_did_not_show() {
     let dir = TestDir::new("terminal-import");
     let cluster = Cluster::with_ca(&dir, 1, &[]);
     let member = &cluster.members[0];
-    let files = dir.join("files");
+    let files = dir.path().join("files");
     fs::create_dir(&files).expect("the directory is writable");
     for (name, stored) in [("a", "old"), ("b", "new")] {
         fs::write(files.join(name), "new").expect("the directory is writable");

@@ -1,12 +1,14 @@
 # Every kind of credential, for the scenario `upgrade`: those that must keep working, and those that must stay ended.
 # Each has a directory below /root/access on all hosts.
+# The variables come from the scripts before this one, and the commands in single quotes expand on a host.
+# shellcheck shell=sh disable=SC2154,SC2016
 
 working='till far ada carol deploy' ended='stolen lost gone brief dave'
 
 # Generates the keys of the declared users below the current directory, and prints their sections. `dave` is the last one.
 declare_users() {
     mkdir access
-    cd access
+    cd access || return
     kvorum admin keygen carol --access administrator
     kvorum admin keygen prometheus --access observer
     kvorum admin keygen deploy --prefix /shop/
@@ -35,7 +37,7 @@ issue_credentials() {
         kvorum user add bob:old-secret; kvorum user grant-role bob app:till
         kvorum app add brief --prefix /shop/ --ttl 30s' >/dev/null
     admin kv2 'kvorum app add local --prefix /shop/ --managed --out-dir /etc/kvorum/clients/local' >/dev/null
-    for user in $ended; do read_with_key kv1 $user; done
+    for user in $ended; do read_with_key kv1 "$user"; done
     ask_member kv1 '--user bob:old-secret get /shop/orders/none'
 
     admin kv1 'kvorum cert revoke --user stolen
@@ -55,7 +57,7 @@ issue_credentials() {
 check_access() {
     retry_on "$1" "cd $clients/shop
         etcdctl --endpoints https://$1.site:2379 --cacert ca.crt --cert shop.crt --key shop.key get /shop/orders/none"
-    for user in $working; do read_with_key "$1" $user; done
+    for user in $working; do read_with_key "$1" "$user"; done
     ask_member "$1" '--user "pos:$(cat pos/pos.password)" get /shop/orders/none'
     ask_member "$1" '--user bob:new-secret get /shop/orders/none'
     for user in ada carol prometheus; do
@@ -67,7 +69,7 @@ check_access() {
     fi
 
     for user in $ended; do
-        if read_with_key "$1" $user 2>/dev/null; then
+        if read_with_key "$1" "$user" 2>/dev/null; then
             echo "machines: $1 serves $user, whose access had ended" >&2
             return 1
         fi
