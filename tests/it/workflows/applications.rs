@@ -37,6 +37,8 @@ fn run_example(printed: &Output, more: &str) -> Output {
 
     let mut shell = Command::new("sh");
     shell.env("PATH", reference::search_path());
+    // The default of two seconds includes the check of a password, which takes longer on a busy host.
+    shell.env("ETCDCTL_DIAL_TIMEOUT", "30s");
     shell.args(["-ec", &format!("{}\n{more}", example.join("\n"))]);
     shell.output().expect("the shell starts")
 }
